@@ -11,7 +11,7 @@ from typing import Annotated, NewType
 
 from attrs import evolve, frozen
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Raw, Since, Text
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 
@@ -40,6 +40,7 @@ Name = Annotated[str, Text(MAX_NAME)]
 NodeName = Annotated[str, Text(MAX_NODE_NAME)]
 Address = Annotated[str, Text(MAX_ADDRESS)]  # host:port
 Sha256 = Annotated[bytes, Raw(32)]
+FastHashes = Annotated[tuple[Bytes16, ...], AtMost(MAX_REPLICATION), Since(6)]  # XXH3-128 of each data shard of a chunk
 NOTHING = 0
 ANYTHING = (1 << 64) - 1
 APPEND = ANYTHING - 1

@@ -10,7 +10,6 @@ are never mixed with it.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -21,6 +20,7 @@ from zope.interface import implementer
 from dfs.client.destination import Destination, MemoryDestination, PieceDestination
 from dfs.codec.record import record
 from dfs.protocol.blocks import block_is_sound
+from dfs.protocol.digests import Comparison
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.runtime.interfaces import IThreads
@@ -33,13 +33,15 @@ HIGH_WATER = 4 << 20
 @record
 class Expected:
     """What a stream must bring: bytes ``start`` to ``end`` at least, none at or beyond ``limit`` (the chunk's length);
-    ``sha256`` of all of them when a whole chunk is read, b"" for a range (checksums only)."""
+    ``sha256`` of all of them when a whole chunk is read, b"" for a range (checksums only).  ``fast_hash`` is
+    as in :class:`Comparison`."""
 
     node: str
     start: int
     end: int
     limit: int
     sha256: bytes
+    fast_hash: bytes | None = None
 
 
 @implementer(IBlockSink)
@@ -54,7 +56,8 @@ class ChunkSink:
         self._destination = destination
         self._expected = expected
         self._next = expected.start
-        self._digest = hashlib.sha256()
+        self._comparison = Comparison(expected.sha256, expected.fast_hash) if expected.sha256 else None
+        self._matches = False
         self._waiting: list[Block] = []
         self._held = 0
         self._busy = False
@@ -134,6 +137,7 @@ class ChunkSink:
         self._over = True
         self._error = error
         self._waiting.clear()
+        self._comparison = None  # it may keep pieces
         if self._stream is not None:
             self._stream.refuse(error if isinstance(error, DFSError) else Cancelled("the reader failed"))
             self._stream = None
@@ -156,14 +160,17 @@ class ChunkSink:
 
     def _write(self, blocks: list[Block]) -> int:
         """On a thread: check, hash and keep."""
+        comparison, end = self._comparison, blocks[-1].offset + blocks[-1].length
         for block in blocks:
             if not block_is_sound(block):
                 raise self._corrupt("sent bytes with a wrong checksum")
-            if self._expected.sha256:
+            if comparison is not None:
                 for piece in block.pieces:
-                    self._digest.update(piece)
+                    comparison.update(piece)
             self._destination.write(block.offset, block.pieces)
-        return blocks[-1].offset + blocks[-1].length - blocks[0].offset
+        if comparison is not None and end == self._expected.limit:
+            self._matches = comparison.matches()
+        return end - blocks[0].offset
 
     def _written(self, count: int) -> None:
         self._busy = False
@@ -181,7 +188,7 @@ class ChunkSink:
     def _verify(self) -> None:
         if self._next < self._expected.end:
             self.give_up(self._corrupt("sent too few bytes"))
-        elif self._expected.sha256 and self._digest.digest() != self._expected.sha256:
+        elif self._expected.sha256 and not self._matches:
             self.give_up(self._corrupt("holds bytes with another SHA-256 than was committed"))
         else:
             self._over = True

@@ -62,10 +62,10 @@ class ChunkRange:
         return self.offset == 0 and self.length == self.chunk.length
 
     def expected_of(self, node: str) -> Expected:
-        """Whole pieces come; a chunk that is read whole is held against the committed SHA-256."""
+        """Whole pieces come; a chunk that is read whole is held against its committed hash."""
         start = self.offset - self.offset % PIECE
         sha256 = self.chunk.sha256 if self.whole else b""
-        return Expected(node, start, self.offset + self.length, self.chunk.length, sha256)
+        return Expected(node, start, self.offset + self.length, self.chunk.length, sha256, self.chunk.fast_hash)
 
 
 @frozen(eq=False)

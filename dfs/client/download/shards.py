@@ -43,7 +43,8 @@ def shard_of(chunk: ChunkInfo, stripe: Stripe, position: int) -> ChunkInfo:
     """A shard, as the chunk that its server holds."""
     shard, length = stripe.shards[position], -(-chunk.length // stripe.scheme.data)
     index = stripe.scheme.indexes(chunk.index)[position]
-    return ChunkInfo(index, chunk.chunk_id, chunk.generation, length, shard.sha256, shard.replicas, chunk.grant)
+    named, fast = (index, chunk.chunk_id, chunk.generation), chunk.fast_hashes[position : position + 1]
+    return ChunkInfo(*named, length, shard.sha256, shard.replicas, chunk.grant, None, fast)
 
 
 def is_sound(context: Context, replicas: tuple[Replica, ...]) -> bool:

@@ -6,7 +6,6 @@ its own outcome; one that advises to try again is tried again in a later batch, 
 
 from __future__ import annotations
 
-import hashlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -29,6 +28,7 @@ from dfs.client.small.shards import CodedPut, put_shards
 from dfs.codec.record import record
 from dfs.protocol import errors
 from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.digests import matches
 from dfs.protocol.errors import (
     Advice,
     Cancelled,
@@ -114,6 +114,7 @@ class SmallRead:
     chunk: WantedChunk
     length: int
     sha256: bytes
+    fast_hash: bytes | None
 
 
 def error_of(refusal: Refusal) -> DFSError:
@@ -252,7 +253,8 @@ class SharedRequests:
             replica = sound[int(self.context.runtime.random.random() * len(sound))]
             self._to_ask.add(replica.node)
         wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
-        found = await self._gets[replica.node].add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
+        read = SmallRead(replica, wanted, chunk.length, chunk.sha256, chunk.fast_hash)
+        found = await self._gets[replica.node].add(read)
         if isinstance(found, DFSError):
             raise found
         return found
@@ -351,7 +353,7 @@ class SharedRequests:
             start += found.length
             if found.refusal is not None:
                 outcomes.append(error_of(found.refusal))
-            elif hashlib.sha256(piece).digest() != part.sha256:
+            elif not matches(piece, part.sha256, part.fast_hash):
                 outcomes.append(ReplicaCorrupt(f"{replica.node} sent other bytes than were committed"))
             else:
                 outcomes.append(piece)

@@ -17,6 +17,7 @@ from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
     Address,
+    FastHashes,
     FileId,
     Generation,
     Grant,
@@ -279,7 +280,8 @@ class Stripe:
 
 @record
 class ChunkInfo:
-    """A chunk and where it is stored: as ``replicas``, which are whole copies, or as a ``stripe`` of shards."""
+    """A chunk and where it is stored: as ``replicas``, which are whole copies, or as a ``stripe`` of shards.
+    ``fast_hashes`` are those of its data shards, if they are known.  A shard that is taken as a chunk has its own."""
 
     index: U32
     chunk_id: Bytes32
@@ -289,6 +291,12 @@ class ChunkInfo:
     replicas: Annotated[tuple[Replica, ...], AtMost(4 * MAX_REPLICATION)]
     grant: Readable = None
     stripe: Annotated[Stripe | None, Since(5)] = None
+    fast_hashes: FastHashes = ()
+
+    @property
+    def fast_hash(self) -> bytes | None:
+        """That of all its bytes, for :class:`dfs.protocol.digests.Comparison`."""
+        return self.fast_hashes[0] if len(self.fast_hashes) == 1 else None
 
     @property
     def holders(self) -> tuple[Replica, ...]:
