@@ -40,7 +40,9 @@ Name = Annotated[str, Text(MAX_NAME)]
 NodeName = Annotated[str, Text(MAX_NODE_NAME)]
 Address = Annotated[str, Text(MAX_ADDRESS)]  # host:port
 Sha256 = Annotated[bytes, Raw(32)]
-FastHashes = Annotated[tuple[Bytes16, ...], AtMost(MAX_REPLICATION), Since(6)]  # XXH3-128 of each data shard of a chunk
+FAST_HASH_LEVEL = 6
+FastHashes = Annotated[tuple[Bytes16, ...], AtMost(MAX_REPLICATION), Since(FAST_HASH_LEVEL)]
+"""The XXH3-128 of each data shard of a chunk, or none.  Their number is k, and that alone fixes the shards' bytes."""
 NOTHING = 0
 ANYTHING = (1 << 64) - 1
 APPEND = ANYTHING - 1

@@ -30,6 +30,7 @@ from dfs.chunkserver.transfer.send import copy_request, send_copy
 from dfs.codec import erasure
 from dfs.codec.erasure import Parts
 from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt, Unavailable
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection
 from dfs.protocol.messages import (
@@ -83,6 +84,7 @@ class Recoding:
         self._runtime, self._store, self._pool, self._node, self._job = runtime, store, pool, node, job
         self._written: list[ChunkCommit] = []
         self._failed: list[FailedPiece] = []
+        self._fast_hashes: tuple[bytes, ...] = ()
         self._error: DFSError | None = None
 
     async def run(self) -> JobResult:
@@ -98,7 +100,7 @@ class Recoding:
             code, message = error.code, error.message
         finally:
             claim.keep(0)
-        told = Recoded(tuple(self._written), tuple(self._failed))
+        told = Recoded(tuple(self._written), tuple(self._failed), self._fast_hashes)
         return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, told)
 
     async def _prove(self, sources: Sequence[PieceOrder]) -> None:
@@ -111,6 +113,8 @@ class Recoding:
                 fetched = [source for source in sources if source.index in found]
                 await self._all(fetched, lambda source: self._compare(source, found[source.index]))
                 raise self._error or ReplicaCorrupt(WRONG)
+            if self._job.recode and self._job.recode.wants_fast_hashes:
+                self._fast_hashes = await self._runtime.threads.run(fast_hashes_of, found)
         if self._error is not None:
             raise self._error
 
@@ -307,6 +311,11 @@ def is_proven(found: Mapping[int, Parts], length: int, sha256: bytes) -> bool:
         return erasure.is_proven([found[index] for index in indexes], k, length, sha256)
     made = make_pieces({index: found[index] for index in indexes[-k:]}, length, sha256, indexes)
     return all(made[index][1] == erasure.sha256_of(found[index]) for index in indexes)
+
+
+def fast_hashes_of(found: Mapping[int, Parts]) -> tuple[bytes, ...]:
+    """Those of the data shards among all shards of a chunk, which are given by index."""
+    return tuple(fast_hash_of(found[index]) for index in sorted(found) if position_of(index) < data_of(index))
 
 
 def make_pieces(

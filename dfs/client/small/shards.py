@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from dfs.client.context import Context
 from dfs.client.small.batch import BegunUpload, put_batch
-from dfs.client.upload.stripe import Shard, put_at_all
+from dfs.client.upload.stripe import Shard, fast_hashes, put_at_all
 from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import InternalError
@@ -77,5 +77,6 @@ def _commit(file: CodedPut, outcomes: Sequence[ChunkOutcome]) -> CommitShards | 
         WrittenShard(shard.digest, outcome.replicas[0].node, outcome.replicas[0].number)
         for shard, outcome in zip(file.shards, outcomes, strict=True)
     )
-    chunk = CodedCommit(begun.file_id, 0, begun.generation, whole.length, whole.sha256, begun.placement.scheme, written)
+    place, fast = (begun.file_id, 0, begun.generation), fast_hashes(file.shards)  # they are as old as batches of shards
+    chunk = CodedCommit(*place, whole.length, whole.sha256, begun.placement.scheme, written, fast)
     return CommitShards(chunk, tuple([each.receipt for each in outcomes if each.receipt]))

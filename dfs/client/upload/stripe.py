@@ -27,6 +27,7 @@ from dfs.codec import erasure
 from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.paths import TICK
+from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import (
     DeadlinePassed,
     DFSError,
@@ -56,11 +57,13 @@ GRACE = 5.0
 
 @record
 class Shard:
-    """The content of one put, ready to be sent.  It lets go of each block that it hands out."""
+    """The content of one put, ready to be sent.  It lets go of each block that it hands out.  Only a data shard has a
+    ``fast_hash``."""
 
     blocks: deque[Block]
     length: int
     digest: bytes
+    fast_hash: bytes | None
 
     def read(self, offset: int) -> Deferred[list[Block]]:
         return succeed([self.blocks.popleft()])
@@ -85,10 +88,16 @@ def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
                 whole.update(view[: max(0, body.length - position * length - at * BLOCK)])
             if position:
                 digest.update(view)
-        shards.append(Shard(blocks, length, (digest if position else whole).digest()))  # the chunk begins with shard 0
+        sha256 = (digest if position else whole).digest()  # the chunk begins with shard 0
+        shards.append(Shard(blocks, length, sha256, fast_hash_of(views) if position < k else None))
     if not all(erasure.is_consistent(row, k) for row in rows):
         raise InternalError(f"the shards of chunk {body.index} do not give the chunk", "check this machine's memory")
     return whole.digest(), shards
+
+
+def fast_hashes(shards: Sequence[Shard]) -> tuple[bytes, ...]:
+    """As they are committed."""
+    return tuple([shard.fast_hash for shard in shards if shard.fast_hash])
 
 
 async def code_on_a_thread(context: Context, body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
@@ -177,7 +186,9 @@ class StripeWriter:
             stored = await put_at_all(self._context, self._placement.targets, self._scheme, put)
             written, receipts = zip(*stored, strict=True)
             place = self._file_id, body.index, self._placement.generation
-            await self._commit(CommitShards(CodedCommit(*place, body.length, sha256, self._scheme, written), receipts))
+            fast = fast_hashes(shards) if self._placement.takes_fast_hashes else ()
+            chunk = CodedCommit(*place, body.length, sha256, self._scheme, written, fast)
+            await self._commit(CommitShards(chunk, receipts))
         except DFSError:
             self._moved(-self._told)
             raise

@@ -24,7 +24,7 @@ from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.users import User, UserName
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces, Spec
+from dfs.protocol.values import MAX_REPLICATION, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
 
 Command = object
 """An instance of a class in the table."""
@@ -413,6 +413,7 @@ class SwitchScheme:
     scheme: Scheme
     per_machine: U8
     pieces: PlacedPieces
+    fast_hashes: FastHashes = ()
 
 
 @frozen

@@ -66,7 +66,7 @@ from dfs.protocol.messages import (
     Survivor,
 )
 from dfs.protocol.redundancy import Policy, Scheme, piece_length
-from dfs.protocol.values import PROOF_FOLLOWS, FileId, Generation, NodeNumber
+from dfs.protocol.values import FAST_HASH_LEVEL, PROOF_FOLLOWS, FileId, Generation, NodeNumber
 from dfs.raft.errors import RaftError
 
 _log = Logger()
@@ -360,12 +360,15 @@ class Conversion:
         old = {node for _, node in conversion.sources(chunk, _nodes(leader).views)}
         candidates = {piece.node for piece in pieces} - {self._writer} or old - {self._writer} or {self._writer}
         prover = self._least_busy(sorted(candidates), old.__contains__)
-        result = await self._recode(prover, chunk, Recode(self._to_read(chunk, [(p.index, p.node) for p in pieces])))
+        sources = self._to_read(chunk, [(piece.index, piece.node) for piece in pieces])
+        wants = goal.scheme.is_coded and leader.feature_level.has(FAST_HASH_LEVEL)
+        result = await self._recode(prover, chunk, Recode(sources, wants_fast_hashes=wants))
         if failure := self._failure(prover, result):
             if result and result.code == ReplicaCorrupt.code and result.recoded == Recoded():
                 await self._discard(chunk, goal.scheme, failure)
             raise Blocked(failure)
-        command = SwitchScheme(*self._key, goal.scheme, goal.per_machine, tuple(pieces))
+        fast_hashes = result.recoded.fast_hashes if result and result.recoded else ()
+        command = SwitchScheme(*self._key, goal.scheme, goal.per_machine, tuple(pieces), fast_hashes)
         if not (await self._database.propose(command, Changed)).count:
             raise Blocked("a new piece was lost or moved before it came into force")
         self.has_switched = True

@@ -44,6 +44,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
 from dfs.protocol.security.keys import KeyRing, Receipt
 from dfs.protocol.values import (
+    FAST_HASH_LEVEL,
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
     Label,
@@ -285,6 +286,8 @@ def _signed(
     placements = placed.placements
     if isinstance(upload, UploadRecord) and (quorum := _quorum(leader, upload)) > upload.quorum:
         placements = tuple(evolve(each, quorum=max(each.quorum, min(quorum, len(each.targets)))) for each in placements)
+    if leader.feature_level.has(FAST_HASH_LEVEL):
+        placements = tuple(evolve(each, takes_fast_hashes=True) if each.scheme else each for each in placements)
     return leader.grants.placements(file_id, label, note_for(peer, upload), placements)
 
 

@@ -358,7 +358,7 @@ def list_chunks(
         if record.committed:
             info = _chunk_info(store, cluster_id, file_id, schema.place_of(key)[1], record, states, known)
             chunks.append(info)
-            size += ROW_BYTES + sum(map(_size, info.holders)) + (40 * len(info.stripe.shards) if info.stripe else 0)
+            size += ROW_BYTES + sum(map(_size, info.holders)) + (56 * len(info.stripe.shards) if info.stripe else 0)
     return ChunkPage(tuple(chunks), schema.place_of(pairs[taken][0])[1] if len(pairs) > taken else None)
 
 
@@ -384,13 +384,13 @@ def _chunk_info(
 ) -> ChunkInfo:
     replicas = tuple([known.get(number) or _replica(store, number, states, known) for number in record.nodes])
     identity = chunk_id(cluster_id, FileId(file_id), index)
-    stripe = None
+    stripe, fast = None, record.fast_hashes if record.scheme and len(record.fast_hashes) == record.scheme.data else ()
     if record.scheme is not None:
         each = shards(store, file_id, index, record.scheme)
         held = [Shard(one.sha256, tuple(_replica(store, node, states, known) for node in one.nodes)) for one in each]
         stripe = Stripe(record.scheme, tuple(held))
     generation = Generation(record.generation)
-    return ChunkInfo(index, identity, generation, record.length, record.sha256, replicas, None, stripe)
+    return ChunkInfo(index, identity, generation, record.length, record.sha256, replicas, None, stripe, fast)
 
 
 def _size(replica: Replica) -> int:

@@ -23,7 +23,7 @@ from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import MAX_NAME, NOTHING, Name, PartKey, Properties, Replaces, Spec
+from dfs.protocol.values import MAX_NAME, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
@@ -442,7 +442,8 @@ class ChunkRecord:
     ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage.
 
     A coded chunk has a ``scheme`` and needs no replicas.  Each of its shards has a record like this one.  If its writer
-    codes it, the chunk has the scheme from its allocation on, and the shards get their records with the commit."""
+    codes it, the chunk has the scheme from its allocation on, and the shards get their records with the commit.
+    ``fast_hashes`` may be those of a former scheme, and count only if the scheme has as many data shards."""
 
     generation: U64
     epoch: U32  # of the writer to whom the generation was issued
@@ -452,6 +453,7 @@ class ChunkRecord:
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
     tried: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
     scheme: Annotated[Scheme | None, Since(5)] = None
+    fast_hashes: FastHashes = ()
 
     def wants(self, chunk: int, index: int, replication: int) -> int:
         """How many replicas the piece ``index`` needs, if this is the record of ``chunk``.  It is 0 for a piece that

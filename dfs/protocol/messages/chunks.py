@@ -12,9 +12,11 @@ from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
+    FAST_HASH_LEVEL,
     MAX_REPLICATION,
     Address,
     Description,
+    FastHashes,
     FileId,
     Generation,
     Grant,
@@ -83,11 +85,13 @@ class PieceOrder:
 
 @record
 class Recode:
-    """The sources are copies, or shards of one scheme, and so are the outputs.  ``parity`` goes into their labels."""
+    """The sources are copies, or shards of one scheme, and so are the outputs.  ``parity`` goes into their labels.
+    With ``wants_fast_hashes`` the sources of a proof are all shards, and its result has their fast hashes."""
 
     sources: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)]
     outputs: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)] = ()
     parity: U8 = 0
+    wants_fast_hashes: Annotated[bool, Since(FAST_HASH_LEVEL)] = False
 
 
 @record
@@ -149,6 +153,7 @@ class Recoded:
 
     written: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_PIECES)] = ()
     failed: Annotated[tuple[FailedPiece, ...], AtMost(2 * MAX_PIECES)] = ()
+    fast_hashes: FastHashes = ()
 
 
 @record
@@ -276,6 +281,7 @@ class CodedCommit:
     sha256: Sha256
     scheme: Scheme
     shards: Annotated[tuple[WrittenShard, ...], AtMost(MAX_REPLICATION)]
+    fast_hashes: FastHashes = ()
 
 
 @record

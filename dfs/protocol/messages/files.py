@@ -14,6 +14,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_DELIMITER, MAX_NODES, MAX_PAGE, MAX_PLACEMENTS, Token
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
+    FAST_HASH_LEVEL,
     MAX_REPLICATION,
     NOTHING,
     Address,
@@ -97,7 +98,8 @@ class Placement:
     ``committed`` says so and there are no targets and no grant.  The grant is for a label with ``note`` before the
     file's name (dfs.protocol.values.label_note).
 
-    With a ``scheme`` the targets are those of the shards, by position, and the writer sends each its own."""
+    With a ``scheme`` the targets are those of the shards, by position, and the writer sends each its own.  It
+    commits their fast hashes only if ``takes_fast_hashes``, because an older leader would refuse the commit."""
 
     index: U32
     generation: Generation
@@ -107,6 +109,7 @@ class Placement:
     committed: CommittedChunk | None
     note: Annotated[Name, Since(5)] = ""
     scheme: Coded = None
+    takes_fast_hashes: Annotated[bool, Since(FAST_HASH_LEVEL)] = False
 
 
 @record

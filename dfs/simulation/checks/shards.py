@@ -18,6 +18,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions, queries, schema
 from dfs.metaserver.tables.records import FileState
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.redundancy import chunk_of, follows_policy, is_shard, position_of
 from dfs.simulation.cluster.inspection import Chunk, committed_chunks
 
@@ -76,6 +77,9 @@ def _wrong(shards: list[Chunk], found: dict[int, bytes], coded: queries.CodedChu
     for shard, content in zip(shards, right, strict=True):
         if shard.record.committed and hashlib.sha256(content).digest() != shard.record.sha256:
             return f"{shard} is not what the formula gives"
+    fast = coded.record.fast_hashes
+    if len(fast) == coded.scheme.data and fast != tuple(fast_hash_of([each]) for each in right[: len(fast)]):
+        return f"the fast hashes beside {shards[0]} are not those of the data shards"
     return ""
 
 

@@ -89,6 +89,7 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
         return Changed(0)
     if not scheme.is_coded and scheme.pieces != file.replication:
         return Changed(0)
+    chunk = evolve(chunk, fast_hashes=command.fast_hashes or chunk.fast_hashes)
     state.put_chunk(file_id, command.index, evolve(chunk, scheme=scheme if scheme.is_coded else None))
     walks.mark(state, Check.SCHEME, file_id)  # its policy may have changed since the conversion began
     kept = scheme.indexes(command.index)

@@ -49,6 +49,8 @@ def check_commit(command: CodedCommit) -> None:
     command.scheme.check()
     if not command.scheme.is_coded or command.index >= MAX_CODED_CHUNKS:
         raise BadRequest(f"chunk {command.index} cannot be coded as {command.scheme}")
+    if len(command.fast_hashes) not in (0, command.scheme.data):
+        raise BadRequest("a chunk has a fast hash for each data shard, or none")
 
 
 def commit(state: Transaction, command: CodedCommit) -> CommitOutcomes:
@@ -70,7 +72,7 @@ def _commit(state: Transaction, command: CodedCommit) -> CommitOutcome:
     if upload is None or chunk.epoch != upload.epoch or not _is_safe(state, upload, chunk, command):
         return CommitOutcome.STALE
     chunk = evolve(chunk, committed=True, length=command.length, sha256=command.sha256, nodes=())
-    state.put_chunk(file_id, index, chunk)
+    state.put_chunk(file_id, index, evolve(chunk, fast_hashes=command.fast_hashes))
     chunks.count_commit(state, file_id, index, command.length, upload)
     shards = _as_replicas(command)
     for shard in shards.replicas:
