@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from collections.abc import AsyncIterator
 from itertools import count
+from hashlib import sha256
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, fail, succeed
@@ -24,6 +25,7 @@ from dfs.client.upload.send import BodyContent, ChunkSender, GateProducer
 from dfs.client.upload.sources import READ, BufferedBody, ISource, PathSource, from_file_object, from_iterator
 from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import IBlockSink
 from dfs.protocol.values import FileId, Generation, Grant, GrantKind, NodeNumber, Target
@@ -260,6 +262,16 @@ class SinkTests(SynchronousTestCase):
     def test_interface(self) -> None:
         """It is a sink as the protocol wants it."""
         self.assertTrue(verifyObject(IBlockSink, self.sink(b"x")))
+
+    def test_damage_under_right_checksums(self) -> None:
+        """A shard with a fast hash is refused if its last byte differs, although every CRC is right (S60)."""
+        data = sample(3 << 20)
+        expected = Expected("chunk-1", 0, len(data), len(data), sha256(data).digest(), fast_hash_of([data]))
+        sink = ChunkSink(self.cluster.host.runtime.threads, MemoryDestination(0, len(data)), expected)
+        for block in cut_blocks(memoryview(data[:-1] + bytes([data[-1] ^ 1])), 0):
+            sink.block_received(block)
+        sink.end_received(len(data), expected.sha256)
+        self.assertRaises(ReplicaCorrupt, self.cluster.run, sink.finished())
 
     def test_flow(self) -> None:
         """A stream that is ahead of the threads is paused at the high-water mark and resumed once half is written."""

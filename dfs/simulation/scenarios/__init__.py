@@ -30,6 +30,7 @@
     machines.py      erasure coding on machines with several disks (S60, S62)
     coded_uploads.py writers that code their chunks themselves (S68)
     coded_batches.py the same for files in memory, which share streams and log entries (S68)
+    fast_hashes.py   the hashes by which readers check data shards (S60)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -40,6 +41,7 @@ from dfs.simulation.scenarios import (
     clients,
     coded_batches,
     coded_uploads,
+    fast_hashes,
     coding,
     collection,
     consensus,
@@ -96,6 +98,7 @@ ALL: tuple[Scenario, ...] = (
     *machines.SCENARIOS,
     *coded_uploads.SCENARIOS,
     *coded_batches.SCENARIOS,
+    *fast_hashes.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

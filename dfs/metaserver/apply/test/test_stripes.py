@@ -4,8 +4,10 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands as c
-from dfs.metaserver.tables import queries
+from dfs.metaserver.apply.table import level_needed
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.test.bench import Bench, sha
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import (
     AbortUpload,
     AddReplicas,
@@ -18,6 +20,7 @@ from dfs.protocol.messages import (
     SetPolicy,
     WrittenShard,
 )
+from dfs.protocol.messages.table import for_level
 from dfs.protocol.redundancy import Policy, Scheme
 
 CODE, LENGTH = Scheme(2, 2), 128 << 10
@@ -61,6 +64,24 @@ class StripeTests(StripeCase):
         self.assertEqual(queries.copies(self.store, command.file_id, CODE.indexes(0)[0]).others, (2, 5, 6))
         self.assertEqual((queries.short_page(self.store), self.bench.machine.head.chunks), ([], 1))
         self.assertEqual(self.bench.finish(command.file_id, 1, 1, LENGTH).size, LENGTH)
+
+    def test_fast_hashes(self):
+        """They end the record, and a member or client of level 5 gets the bytes that it knows (S39)."""
+        plain, fast = self.written(), (b"a" * 16, b"b" * 16)
+        command = evolve(plain, fast_hashes=fast)
+        self.assertEqual((level_needed(plain, 0), level_needed(command, 0)), (5, 6))
+        self.commit(command)
+        record, codec = queries.chunk(self.store, command.file_id, 0), schema.CHUNKS.codec
+        released = codec.encode(evolve(record, fast_hashes=()))
+        self.assertEqual(codec.encode(record), released + b"\0\2" + b"".join(fast))
+        self.assertEqual(codec.decode(released).fast_hashes, ())
+        page = queries.list_chunks(self.store, bytes(16), command.file_id, 0, 1, {})
+        self.assertEqual(page.chunks[0].fast_hashes, fast)
+        self.assertEqual(for_level(page, 5).chunks, (evolve(page.chunks[0], fast_hashes=()),))
+
+    def test_too_few_fast_hashes(self):
+        """A commit with fast hashes for only some data shards is refused."""
+        self.assertRaises(BadRequest, self.commit, evolve(self.written(), fast_hashes=(bytes(16),)))
 
     def test_every_shard(self):
         """A shard that is missing, or on another node than was allocated, stops the commit (S68)."""

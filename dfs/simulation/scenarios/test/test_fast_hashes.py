@@ -1,0 +1,64 @@
+"""The fast hashes of data shards, in a simulated cluster."""
+
+from hashlib import sha256
+
+from attrs import evolve
+
+from dfs.chunkserver.jobs import recode
+from dfs.client.download import fetch
+from dfs.client.upload import stripe
+from dfs.metaserver.background import conversion
+from dfs.metaserver.requests import uploads
+from dfs.metaserver.tables import queries
+from dfs.protocol import digests
+from dfs.protocol.interfaces import LEVEL
+from dfs.simulation.scenarios.test.case import ScenarioCase
+
+
+class FastHashScenarios(ScenarioCase):
+    def watch(self, module, name):
+        """The results of all calls from now on."""
+        function, results = getattr(module, name), []
+
+        def watched(*arguments):
+            results.append(function(*arguments))
+            return results[-1]
+
+        self.patch(module, name, watched)
+        return results
+
+    def test_schemes(self):
+        """Writers and conversions record them, and those of a former scheme are not told (S60)."""
+        self.play("S60", "fast hashes follow the scheme")
+
+    def test_no_sha256(self):
+        """A reader of sound shards computes no SHA-256 (S60)."""
+        states = self.watch(digests, "sha256")
+        self.play("S60", "files are read by their fast hashes")
+        self.assertEqual({state.digest() for state in states}, {sha256().digest()})
+
+    def test_wrong_fast_hashes(self):
+        """Shards whose fast hashes are all wrong are read by their SHA-256, and not reported as corrupt (S60)."""
+        info, reports = queries.ChunkInfo, self.watch(fetch, "ReportCorrupt")
+
+        def spoilt(*fields):
+            chunk = info(*fields)
+            return evolve(chunk, fast_hashes=(bytes(16),) * len(chunk.fast_hashes))
+
+        self.patch(queries, "ChunkInfo", spoilt)
+        self.play("S60", "files are read by their fast hashes")
+        self.assertEqual(reports, [])
+
+    def test_writer_waits_for_the_upgrade(self):
+        """No writer sends them while a metadata server might not understand them (S39)."""
+        commits = self.watch(stripe, "CodedCommit")
+        self.patch(uploads, "FAST_HASH_LEVEL", LEVEL + 1)
+        self.play("S68", "a writer codes a chunk")
+        self.assertEqual([commit.fast_hashes for commit in commits], [()])
+
+    def test_conversion_waits_for_the_upgrade(self):
+        """Nor does a chunk server, whose heartbeat goes to every metadata server (S39)."""
+        results = self.watch(recode, "Recoded")
+        self.patch(conversion, "FAST_HASH_LEVEL", LEVEL + 1)
+        self.play("S63", "a folder is coded")
+        self.assertEqual({result.fast_hashes for result in results}, {()})
