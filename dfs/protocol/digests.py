@@ -18,12 +18,14 @@ from hashlib import blake2b, sha256
 
 from xxhash import xxh3_128
 
+from dfs.codec.erasure import Bytes
+
 DIGEST_LENGTH = 16
 _MODULUS = 1 << (8 * DIGEST_LENGTH)
 _REPLICA = struct.Struct(">QIQ")
 
 
-def fast_hash_of(parts: Iterable[bytes | memoryview]) -> bytes:
+def fast_hash_of(parts: Iterable[Bytes]) -> bytes:
     """The XXH3-128 of the parts, joined."""
     digest = xxh3_128()
     for part in parts:
@@ -41,9 +43,9 @@ class Comparison:
     def __init__(self, committed: bytes, fast_hash: bytes | None = None) -> None:
         self._committed, self._fast_hash = committed, fast_hash
         self._fast, self._sha256 = xxh3_128(), sha256()
-        self._kept: list[bytes | memoryview] = []
+        self._kept: list[Bytes] = []
 
-    def update(self, part: bytes | memoryview) -> None:
+    def update(self, part: Bytes) -> None:
         if self._fast_hash is None:
             self._sha256.update(part)
         else:
@@ -60,7 +62,7 @@ class Comparison:
         return self._sha256.digest() == self._committed
 
 
-def matches(content: bytes | memoryview, committed: bytes, fast_hash: bytes | None = None) -> bool:
+def matches(content: Bytes, committed: bytes, fast_hash: bytes | None = None) -> bool:
     """A :class:`Comparison` of bytes that are all there."""
     is_accepted = fast_hash is not None and xxh3_128(content).digest() == fast_hash
     return is_accepted or sha256(content).digest() == committed

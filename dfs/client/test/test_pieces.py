@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import io
 from collections.abc import AsyncIterator
-from itertools import count
 from hashlib import sha256
+from itertools import count
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, fail, succeed

@@ -17,8 +17,8 @@ from dfs.codec import erasure
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions, queries, schema
 from dfs.metaserver.tables.records import FileState
-from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.digests import fast_hash_of
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import chunk_of, follows_policy, is_shard, position_of
 from dfs.simulation.cluster.inspection import Chunk, committed_chunks
 
