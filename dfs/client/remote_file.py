@@ -188,7 +188,7 @@ class RemoteFile:
         """The bytes from ``offset``, at most ``length`` (all by default), fewer only at the end of the file.  The
         position stays where it is.
 
-        Every 64 KiB piece is checked against its CRC-32C, whole chunks against their SHA-256 too.
+        Every 64 KiB piece is checked against its CRC-32C, whole chunks and shards against their hash too.
 
         :raises ValueError: for a negative offset or length, and when the file is closed.
         :raises ChunkUnreadable: when no replica gives the bytes.
