@@ -99,22 +99,32 @@ class Samples:
 Results = dict[str, dict[Side, Samples]]  # by row and side
 
 
+def connect(side: Side) -> socket.socket:
+    connection = socket.create_connection((side.hosts[0], side.port), 120)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
+
+
 def send(side: Side, connection: socket.socket, method: str, links: Sequence[str], body: bytes) -> None:
     """One request after the other.  Raises RuntimeError for a refusal or a wrong byte."""
     sent, piece = body if method == "PUT" else b"", bytearray(min(len(body), PIECE))
     fields = f"Host: {side.hosts[0]}:{side.port}\r\nContent-Length: {len(sent)}\r\n\r\n"
     with connection.makefile("rb") as answer:
-        for link in links:
+        for done, link in enumerate(links, 1):
             head = f"{method} {link} HTTP/1.1\r\n{fields}".encode()
             for part in [head + sent] if len(sent) < 1 << 16 else [head, sent]:
                 connection.sendall(part)
             if (status := answer.readline())[9:11] != b"20":
                 raise RuntimeError(f"{side.name} answered {method} with {status + answer.read1()!r}")
-            while answer.readline().strip():
-                pass
+            is_last = False
+            while line := answer.readline().strip():
+                is_last |= line == b"Connection: close"  # a busy gateway moves its connections so
             for offset in range(0, len(body) if method == "GET" else 0, len(piece)):
                 if answer.readinto(piece) != len(piece) or not body.startswith(piece, offset):
                     raise RuntimeError(f"{side.name} sent other bytes than were stored")
+            if is_last:
+                with connect(side) as another:
+                    return send(side, another, method, links[done:], body)
 
 
 def run(side: Side, work: Workload, method: str, names: list[str], body: bytes, samples: Samples) -> None:
@@ -123,11 +133,7 @@ def run(side: Side, work: Workload, method: str, names: list[str], body: bytes, 
     if method == "PUT":
         len(b"x" * (3 * work.size * work.count))  # a virtual machine hands idle memory back to its host
     with ExitStack() as stack, ThreadPoolExecutor(step) as pool:
-        connections = [
-            stack.enter_context(socket.create_connection((side.hosts[0], side.port), 120)) for _ in range(step)
-        ]
-        for connection in connections:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connections = [stack.enter_context(connect(side)) for _ in range(step)]
         before, began = side.cpu(), time.monotonic()
         list(pool.map(lambda at: send(side, connections[at], method, links[at::step], body), range(step)))
         samples.rates.append(len(names) / (time.monotonic() - began))

@@ -118,7 +118,8 @@ class Side(Peer):
         total: dict[str, float] = Counter()  # type: ignore[assignment]
         for pid in self.family():
             clock = ~pid << 3 | 2  # as clock_getcpuclockid(3) makes it; /proc counts only hundredths of a second
-            total[Path(f"/proc/{pid}/comm").read_text().strip()] += time.clock_gettime(clock)
+            with suppress(OSError):  # a further gateway has ended
+                total[Path(f"/proc/{pid}/comm").read_text().strip()] += time.clock_gettime(clock)
         return total
 
     def memory(self) -> float:
