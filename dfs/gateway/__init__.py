@@ -5,6 +5,7 @@ server       listens, and passes each request to S3 or to the console
 s3/          the S3 API
 console/     the web console and the metrics
 notify/      notifications of problems, by webhook or command
+spread/      further processes for a busy gateway of `dfs serve`
 probes       /health
 services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways

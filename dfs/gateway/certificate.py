@@ -49,14 +49,15 @@ _log = Logger()
 
 class Certificate:
     """:ivar context: for the listening port. Each new connection gets the newest certificate.
+    :ivar pem: that certificate and its key.
     :param complaint: what to say if the source gives no usable certificate.
     """
 
     def __init__(self, source: Source, complaint: str = "") -> None:
         """Blocks; raises SettingError."""
         self._source, self._complaint = source, complaint
-        self._pem = source()
-        self.context = self._newest = self._load(self._pem)
+        self.pem = source()
+        self.context = self._newest = self._load(self.pem)
         self.context.sni_callback = self._choose
         self._trouble = ""
 
@@ -77,8 +78,8 @@ class Certificate:
     def refresh(self) -> None:
         """Take the source's certificate if it is new and usable. Blocks."""
         try:
-            if (pem := self._source()) != self._pem:
-                self._newest, self._pem = self._load(pem), pem
+            if (pem := self._source()) != self.pem:
+                self._newest, self.pem = self._load(pem), pem
                 _log.info("a new certificate is in use")
             self._trouble = ""
         except SettingError as error:

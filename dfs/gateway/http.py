@@ -11,11 +11,13 @@ has seen the request.  Changing that takes its private attributes.
 from __future__ import annotations
 
 import fcntl
+import socket
 import ssl
 import sys
 import termios
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, TypeVar
 from urllib.parse import unquote, unquote_plus
@@ -35,6 +37,7 @@ from dfs.protocol.connection.bulk_transport import PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Column
 
 PIECE = 512 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
@@ -157,6 +160,8 @@ class HttpServer:
 
     :param finished: hears of each request after its last byte.
     :param memory: what all connections may hold together.
+    :ivar hand_over: gets each new connection and whether it is for TLS, and says whether another process has taken it.
+    :ivar shed: so many connections are closed after their next response, so that their clients connect anew.
     """
 
     def __init__(
@@ -172,16 +177,40 @@ class HttpServer:
         self._guests: set[Share] = set()
         self.in_flight = 0
         self.stopping = False
+        self.hand_over: Callable[[socket.socket, bool], bool] | None = None
+        self.shed = 0
+        self._all_connections, self._all_guests = (self.memory.ledger[n] for n in (Column.CONNECTIONS, Column.GUESTS))
 
-    def factory(self, tls: ssl.SSLContext | None) -> Any:
-        """For one port."""
-        factory: Any = protocol.Factory.forProtocol(lambda: HttpConnection(self, tls))
+    def factory(self, tls: ssl.SSLContext | None, stays: bool = False) -> Any:
+        """For one port.
+
+        :param stays: its connections are not handed over.
+        """
+        factory: Any = protocol.Factory.forProtocol(lambda: HttpConnection(self, tls, stays))
         factory.noisy = False
         return factory
 
+    def adopt(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
+        """Serve a connection that was handed over."""
+        reactor: Any = self.runtime.reactor
+        with connection, suppress(OSError):  # the client has left meanwhile
+            reactor.adoptStreamConnection(connection.fileno(), connection.family, self.factory(tls, stays=True))
+
+    def add(self, connection: HttpConnection) -> None:
+        self.connections.add(connection)
+        self._all_connections.set(len(self.connections))
+
+    def discard(self, connection: HttpConnection) -> None:
+        self.connections.discard(connection)
+        self._all_connections.set(len(self.connections))
+
+    @property
+    def is_full(self) -> bool:
+        return self._all_connections.total >= self.most_connections
+
     def make_room(self) -> bool:
         """Whether one more connection fits.  At the limit the oldest one that is idle or serves a guest is closed."""
-        if len(self.connections) < self.most_connections:
+        if not self.is_full:
             return True
         spare = [each for each in self.connections if not each.share.is_trusted]
         if spare:
@@ -194,13 +223,16 @@ class HttpServer:
 
     def admit_guest(self, request: Request) -> bool:
         """Whether this unsigned request may go on.  Guests get half of the connections."""
-        if len(self._guests) < self.most_connections // 2:
+        if self._all_guests.total < self.most_connections // 2:
             self._guests.add(request.share)
+            self._all_guests.set(len(self._guests))
         return request.share in self._guests
 
     def end(self, request: Request) -> None:
         self.in_flight -= 1
-        self._guests.discard(request.share)
+        if request.share in self._guests:
+            self._guests.remove(request.share)
+            self._all_guests.set(len(self._guests))
         request.share.release()
 
 
@@ -209,10 +241,10 @@ class HttpConnection(protocol.Protocol):
 
     transport: Any
 
-    def __init__(self, server: HttpServer, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, server: HttpServer, tls: ssl.SSLContext | None, stays: bool) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_side=True) if tls else None
-        self._server = server
+        self._server, self._stays = server, stays
         self._reactor = server.runtime.reactor
         self._parser = RequestParser()
         self._received: deque[bytes] = deque()
@@ -228,10 +260,15 @@ class HttpConnection(protocol.Protocol):
         self.began = 0.0  # when it began to wait for its present request
 
     def connectionMade(self) -> None:
+        hand_over = None if self._stays else self._server.hand_over
+        if hand_over and hand_over(self.transport.getHandle(), self._tls is not None):
+            self.transport.stopReading()
+            self.transport.getHandle().close()  # the transport would shut it down, for the other process too
+            return
         if not self._server.make_room():
             self.cut()
             return
-        self._server.connections.add(self)
+        self._server.add(self)
         self.transport.setTcpNoDelay(True)
         self.transport.bufferSize = LOW_WATER
         self._peer = self.transport.getPeer().host
@@ -255,7 +292,7 @@ class HttpConnection(protocol.Protocol):
         self._regulate()
 
     def connectionLost(self, reason: object = None) -> None:
-        self._server.connections.discard(self)
+        self._server.discard(self)
         self._gone = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
@@ -270,7 +307,7 @@ class HttpConnection(protocol.Protocol):
 
     def cut(self) -> None:
         """End the connection at once."""
-        self._server.connections.discard(self)
+        self._server.discard(self)
         self._gone = True
         self.transport.abortConnection()
 
@@ -409,6 +446,8 @@ class HttpConnection(protocol.Protocol):
                 return b""
             exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
             keeps_alive = parser.keeps_alive and not server.stopping
+            if keeps_alive and server.shed:
+                keeps_alive, server.shed = False, server.shed - 1
             return framer.head(server.runtime.wall_time(), keeps_alive, parser.takes_chunks)
 
         async def write(*pieces: Any) -> None:

@@ -12,12 +12,14 @@ ends:
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
   Downloads hold at most half of the pool and leave its last quarter free, so readers that stall keep nobody from
   writing.
+
+The processes of one `dfs serve` share the bound.  Each writes what it holds into the :mod:`~dfs.runtime.ledger`.
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -30,6 +32,7 @@ from dfs.protocol.errors import Busy
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.values import CHUNK_SIZE
+from dfs.runtime.ledger import Column, Ledger, Tally
 from dfs.runtime.options import GATEWAY_MEMORY
 
 DEFAULT_MEMORY = GATEWAY_MEMORY.parse(GATEWAY_MEMORY.default)
@@ -44,6 +47,14 @@ LEAST_UPLOADS = 64 << 20
 LONGEST_TURN = 15.0  # seconds that a request waits for a large share at most
 WORTH_A_SECOND = 4 << 20  # bytes of a body; a short one gives up sooner
 QUICK = 8  # times in that patience a large share must change hands, unless the cluster is what holds them up
+POLL = 0.005  # seconds between two looks whether another process has given memory back
+USERS = (
+    Column.USERS_HELD, Column.USERS_WAITING, Column.USERS_DOWNLOADING, Column.USERS_LARGE, Column.USERS_LARGE_WAITING,
+)  # fmt: skip
+GUESTS = (
+    Column.GUESTS_HELD, Column.GUESTS_WAITING, Column.GUESTS_DOWNLOADING, Column.GUESTS_LARGE,
+    Column.GUESTS_LARGE_WAITING,
+)  # fmt: skip
 
 
 class Memory:
@@ -51,13 +62,82 @@ class Memory:
     :ivar uploads: for the chunks that are on their way.
     """
 
-    def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY) -> None:
-        self.uploads = ByteSemaphore(max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound * 3 // 16)))
+    def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY, ledger: Ledger | None = None) -> None:
+        self.ledger = ledger = ledger or Ledger()
+        ledger[Column.PROCESSES].set(1)
+        ledger.publish()
+        size = max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound * 3 // 16))
+        self.uploads = _semaphore(reactor, size, ledger[Column.UPLOADS], ledger[Column.UPLOADS_WAITING])
         pooled = bound - bound // 4 - self.uploads.size - bound // 32
-        self.cache = ContentCache(bound // 32)
+        self.cache = ContentCache(bound // 32, ledger[Column.PROCESSES])
         self.connections = bound // 4 // ALLOWANCE
-        self.guests = Pool(reactor, pooled // 4, self.uploads)
-        self.users = Pool(reactor, pooled - pooled // 4, self.uploads)
+        self.guests = Pool(reactor, pooled // 4, self.uploads, [ledger[each] for each in GUESTS])
+        self.users = Pool(reactor, pooled - pooled // 4, self.uploads, [ledger[each] for each in USERS])
+
+
+class Line:
+    """Processes that wait for the same memory take turns, so that none keeps it among its own requests.
+
+    :param since: when each process began to wait, or was served last; 0 if it does not wait.
+    :param serve: called from time to time while this process waits, because others cannot wake it.
+    """
+
+    def __init__(self, reactor: Any, since: Tally, serve: Callable[[], None]) -> None:
+        self._reactor, self._since, self._serve = reactor, since, serve
+        self._is_polling = False
+
+    @property
+    def has_others(self) -> bool:
+        return self._since.elsewhere > 0
+
+    @property
+    def is_our_turn(self) -> bool:
+        return not any(0 < each < (self._since.own or float("inf")) for each in self._since.cells)
+
+    def note(self, waits: bool, was_served: bool = False) -> None:
+        """Whether requests of this process wait now."""
+        if len(self._since.cells) == 1:
+            return
+        if not waits or was_served or not self._since.own:
+            self._since.set(1 + int(self._reactor.seconds() * 1e6) if waits else 0)
+        if waits and not self._is_polling:
+            self._is_polling = True
+            self._reactor.callLater(POLL, self._poll)
+
+    def _poll(self) -> None:
+        self._is_polling = False
+        self._serve()
+
+
+class SharedSemaphore(ByteSemaphore):
+    """Bytes that several processes hold together."""
+
+    def __init__(self, reactor: Any, size: int, held: Tally, since: Tally) -> None:
+        super().__init__(size)
+        self._held, self._line = held, Line(reactor, since, self._give)
+
+    @property
+    def is_wanted(self) -> bool:
+        return bool(self._waiting) or self._line.has_others
+
+    def _give(self) -> None:
+        if self._is_giving:
+            return
+        self._is_giving, was_served = True, False
+        self._held.set(self.size - self._free)
+        while self._waiting and self._waiting[0][0] <= self._free - self._held.elsewhere and self._line.is_our_turn:
+            count, waiting = self._waiting.popleft()
+            self._free -= count
+            self._held.set(self.size - self._free)
+            was_served = True
+            waiting.callback(None)
+        self._held.set(self.size - self._free)  # those who were served may have released some
+        self._is_giving = False
+        self._line.note(bool(self._waiting), was_served)
+
+
+def _semaphore(reactor: Any, size: int, held: Tally, since: Tally) -> ByteSemaphore:
+    return SharedSemaphore(reactor, size, held, since) if len(held.cells) > 1 else ByteSemaphore(size)
 
 
 class ContentCache:
@@ -65,10 +145,13 @@ class ContentCache:
 
     Nothing in it can be stale, because a file id always means the same bytes.  Every request still opens its file at
     the metadata servers, which check the rights and tell which id the name has now.
+
+    :param processes: each of them gets an equal part of ``size``.
     """
 
-    def __init__(self, size: int) -> None:
-        self.free = size
+    def __init__(self, size: int, processes: Tally | None = None) -> None:
+        self._size = self.free = size
+        self._processes = processes
         self._contents: OrderedDict[tuple[int, bytes], bytes] = OrderedDict()
 
     async def read(self, file: RemoteFile) -> bytes:
@@ -85,7 +168,8 @@ class ContentCache:
     def _add(self, key: tuple[int, bytes], content: bytes) -> None:
         self._contents[key] = content
         self.free -= len(content) + ENTRY
-        while self.free < 0:
+        others = self._size - self._size // self._processes.total if self._processes else 0
+        while self.free < others:
             self.free += len(self._contents.popitem(last=False)[1]) + ENTRY
 
 
@@ -98,8 +182,8 @@ class LargeShares:
     :param uploads: the memory for which chunks queue.
     """
 
-    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore) -> None:
-        self._reactor, self._bytes, self._uploads = reactor, ByteSemaphore(size), uploads
+    def __init__(self, reactor: Any, part: ByteSemaphore, uploads: ByteSemaphore) -> None:
+        self._reactor, self._bytes, self._uploads = reactor, part, uploads
         self._changed = 0.0  # when a share was last taken
 
     async def take(self, count: int, length: int | None) -> bool:
@@ -130,28 +214,34 @@ class LargeShares:
 class Pool:
     """Those who wait are served in the order of asking.
 
-    :ivar downloading: the bytes that downloads hold.
+    :ivar held: the bytes that requests hold.
+    :ivar downloading: those of them that downloads hold.
     """
 
-    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore) -> None:
-        self._reactor = reactor
-        self.size = self.free = size
-        self.downloading = 0
-        self.large = LargeShares(reactor, size * 9 // 16, uploads)
+    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore, tallies: Sequence[Tally]) -> None:
+        self._reactor, self.size = reactor, size
+        self.held, since, self.downloading, large, large_since = tallies
+        self.large = LargeShares(reactor, _semaphore(reactor, size * 9 // 16, large, large_since), uploads)
+        self._line = Line(reactor, since, self._serve)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+
+    @property
+    def free(self) -> int:
+        return self.size - self.held.total
 
     @property
     def is_wanted(self) -> bool:
         """Whether a request waits for its share."""
-        return bool(self._waiting)
+        return bool(self._waiting) or self._line.has_others
 
     async def take(self, count: int) -> None:
         """Wait until so many bytes are free, and take them.  Raises Busy."""
-        if not self._waiting and count <= self.free:
-            self.free -= count
+        if not self.is_wanted and count <= self.free:
+            self.held.add(count)
             return
         turn: tuple[int, Deferred[None]] = count, Deferred(lambda _: self._forget(turn))
         self._waiting.append(turn)
+        self._line.note(True)
         await turn[1].addTimeout(PATIENCE, self._reactor, _refuse)
 
     def _forget(self, turn: tuple[int, Deferred[None]]) -> None:
@@ -159,15 +249,18 @@ class Pool:
         self.give_back(0)  # those behind it may ask for less
 
     def give_back(self, count: int) -> None:
-        self.free += count
+        self.held.add(-count)
         if self._waiting:
             self._reactor.callLater(0, self._serve)  # so that one request never runs within another
 
     def _serve(self) -> None:
-        while self._waiting and self._waiting[0][0] <= self.free:
+        was_served = False
+        while self._waiting and self._waiting[0][0] <= self.free and self._line.is_our_turn:
             count, waiting = self._waiting.popleft()
-            self.free -= count
+            self.held.add(count)
+            was_served = True
             waiting.callback(None)
+        self._line.note(bool(self._waiting), was_served)
 
 
 def busy() -> Busy:
@@ -243,22 +336,25 @@ class Share:
         """How many bytes a download may hold now, in place of its former share: all that it wants, or a power of two
         that is at most a third of what downloads may still take."""
         self.release()
+        if wanted <= ALLOWANCE:
+            return wanted
         pool = self._pool
-        spare = 0 if pool.is_wanted else min(pool.size // 2 - pool.downloading, pool.free - pool.size // 4) // 3
-        if wanted <= ALLOWANCE or spare < 2 * ALLOWANCE:
-            return min(wanted, ALLOWANCE)
+        spare = 0 if pool.is_wanted else min(pool.size // 2 - pool.downloading.total, pool.free - pool.size // 4) // 3
+        if spare < 2 * ALLOWANCE:
+            return ALLOWANCE
         self._hold(wanted if wanted <= spare else 1 << spare.bit_length() - 1)
         self._downloading = self.held
-        pool.downloading += self.held
+        pool.downloading.add(self.held)
         return self.held
 
     def _hold(self, count: int) -> None:
-        self._pool.free -= count
+        self._pool.held.add(count)
         self.held += count
 
     def release(self) -> None:
         held, self.held = self.held, 0
-        self._pool.downloading -= self._downloading
+        if self._downloading:
+            self._pool.downloading.add(-self._downloading)
         if self._large:
             self._pool.large.give_back(self._large)
         self._large = self._downloading = 0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ssl import SSLContext
+from collections.abc import Callable
 from typing import Any
 
 from twisted.application.service import Service
@@ -13,15 +13,19 @@ from twisted.python.failure import Failure
 from dfs.client.api import default_state_folder
 from dfs.client.concurrency import pause
 from dfs.disk.real import RealDisk
+from dfs.gateway.certificate import Certificate
 from dfs.gateway.console.metrics import Reporter
-from dfs.gateway.console.routes import Console, is_for_console
+from dfs.gateway.console.routes import Console, is_for_console, needs_first_gateway
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.probes import Probes, is_probe
 from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
+from dfs.gateway.spread.first import First
+from dfs.gateway.spread.further import Further
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint
 from dfs.runtime.timeout import when
 
@@ -30,32 +34,63 @@ _log = Logger()
 
 
 class Gateway(Service):
-    """:param tls: for HTTPS, where the configuration has a port for it."""
+    """:param certificate: for HTTPS, where the configuration has a port for it.
+    :param ledger: of the gateway processes, if there may be several (:mod:`dfs.gateway.spread`).
+    :param waited: the seconds for which this process has waited for work so far; needed only then.
+    """
 
-    def __init__(self, config: GatewayConfig, runtime: Runtime, tls: SSLContext | None = None) -> None:
-        self.services = Services(config, runtime)
-        self.services.http = HttpServer(runtime, self.respond, self._finished, self.services.memory)
+    def __init__(
+        self,
+        config: GatewayConfig,
+        runtime: Runtime,
+        certificate: Certificate | None = None,
+        ledger: Ledger | None = None,
+        waited: Callable[[], float] = float,
+    ) -> None:
+        self.services = Services(config, runtime, ledger)
+        self.services.http = http = HttpServer(runtime, self.respond, self._finished, self.services.memory)
         self.ports: list[Any] = []
-        self._tls = tls
+        self._tls = certificate.context if certificate else None
+        self._ledger = ledger = self.services.ledger
+        self._changes = ledger.changes.elsewhere
+        self._first = First(http, certificate, waited) if ledger.is_shared and not ledger.row else None
+        self._further = Further(http, waited) if ledger.row else None
         self._s3 = S3(self.services)
         self._console, self._reporter = Console(self.services), Reporter(self.services)
         all_clears = AllClearFile(RealDisk(), self.services.runtime.threads, default_state_folder())
         self._probes, self._notifier = Probes(self.services), Notifier(self.services, all_clears)
 
     async def respond(self, request: Request) -> Response:
+        if self._ledger.is_shared and (changes := self._ledger.changes.elsewhere) != self._changes:
+            self._changes = changes
+            self._s3.forget_buckets()
+            self.services.forget_policies()
         if is_probe(request) and not self._s3.hosted_bucket(request):
             return await self._probes.respond(request)
         if is_for_console(request) and not self._s3.hosted_bucket(request):
-            return await self._console.respond(request)
+            return await self._to_console(request)
         return await self._s3.respond(request)
 
+    async def _to_console(self, request: Request) -> Response:
+        if self._further and needs_first_gateway(request):
+            return await self._further.ask_first(request)
+        response = await self._console.respond(request)
+        if request.method == "POST" and request.share.is_trusted:  # it may have changed the policy of a folder
+            self._ledger.changes.add(1)
+        return response
+
     def _finished(self, exchange: Exchange) -> None:
+        if self._further:
+            self._further.count(exchange)
+            return
         for observe in self.services.observers:
             observe(exchange)
 
     def privilegedStartService(self) -> None:
         """Listen before twistd gives up root, so that port 443 can be had."""
         config, http = self.services.config, self.services.http
+        if self._further:
+            return
         if config.listen:
             self._listen("http", config.listen, http.factory(None))
         if config.https:
@@ -71,6 +106,11 @@ class Gateway(Service):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
+        if self._further:
+            self._further.start()
+            return
+        if self._first:
+            self._first.start()
         self._reporter.start([port.getHost() for port in self.ports])
         self._notifier.start(self._reporter.name)
 
@@ -84,9 +124,13 @@ class Gateway(Service):
         http.stopping = True
         for port in self.ports:
             await port.stopListening()
+        if self._further:
+            self._further.stop_taking()
         end = reactor.seconds() + GRACE
         while http.in_flight and reactor.seconds() < end:
             await pause(reactor, 0.05)
+        if part := self._first or self._further:
+            part.stop()
         for connection in list(http.connections):
             connection.cut()
         await pause(reactor, 0.0)  # the connections end in the reactor's next turn

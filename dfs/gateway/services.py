@@ -18,6 +18,7 @@ from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Ledger
 
 KEY_CHECK = 1.0  # seconds between two looks at the key file
 _log = Logger()
@@ -57,9 +58,10 @@ class Services:
 
     http: HttpServer
 
-    def __init__(self, config: GatewayConfig, runtime: Runtime) -> None:
+    def __init__(self, config: GatewayConfig, runtime: Runtime, ledger: Ledger | None = None) -> None:
         self.config, self.runtime = config, runtime
-        self.memory = Memory(runtime.reactor, config.memory)
+        self.memory = Memory(runtime.reactor, config.memory, ledger)
+        self.ledger = self.memory.ledger
         self.observers: list[Callable[[Exchange], None]] = []
         self._client: Client | None = None
         self.login = config.login
@@ -88,6 +90,10 @@ class Services:
         if self._client.login != self.login:
             self._client.change_login(self.login)
         return self._client
+
+    def forget_policies(self) -> None:
+        if self._client is not None:
+            self._client._context.policies.forget()
 
     async def _follow_key_file(self) -> None:
         """`dfs key rotate` writes a new key there, and ends the login that followed from the old one."""

@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections.abc import Callable
+from typing import Any
 from urllib.parse import urlsplit
 
 from twisted.application.service import IService
@@ -22,6 +23,7 @@ from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import check_port_free
 from dfs.runtime.memory import keep_freed_memory, release_when_idle
 from dfs.runtime.options import CHUNK_SIZE, GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
@@ -50,6 +52,7 @@ class Options(DaemonOptions):
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
+        ["ledger", None, None, "Given by `dfs serve`: what this process shares with its other gateway processes."],
         ["config", None, None, "TOML file of settings."],
         *setting_flags((META, REPLICATION, CHUNK_SIZE, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
     ]
@@ -79,6 +82,13 @@ class Options(DaemonOptions):
             raise SettingError(f"--domain {config.domain} is not a host name; write it as in s3.example.org")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
             raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
+        try:
+            self.ledger = Ledger.parse(self["ledger"]) if self["ledger"] else Ledger()
+        except (ValueError, OSError):
+            raise SettingError("--ledger is for `dfs serve` only; leave it out") from None
+        self.certificate = None
+        if self.ledger.row:  # the first gateway has the ports and the certificate
+            return
         for description in filter(None, (config.listen, config.https)):
             if not description.startswith(("tcp:", "tcp6:")):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
@@ -136,4 +146,5 @@ def build(
     found = options.certificate
     if found is not None:
         found.keep_fresh(runtime)
-    return Gateway(options.config, runtime, found.context if found else None)
+    reactor: Any = runtime.reactor  # a SharedReactor wherever the ledger is shared
+    return Gateway(options.config, runtime, found, options.ledger, lambda: float(reactor.waited))

@@ -14,4 +14,5 @@
     daemon.py          options, start and end of a daemon's process; logging.py: its log; owners.py: who owns its files
     supervisor.py      starts a server again when it ends
     memory.py          how the C library treats freed memory; budget.py: memory that the servers of a process share
+    capacity.py        the cores and memory that a process may use; ledger.py: what gateway processes share
 """

@@ -37,10 +37,13 @@ _eventfd_write.argtypes = [ctypes.c_int, ctypes.c_uint64]
 
 
 class Loop:
-    """:ivar current: the reactor whose turn it is, or was last."""
+    """:ivar current: the reactor whose turn it is, or was last.
+    :ivar waited: the seconds for which it has had no work so far.
+    """
 
     def __init__(self) -> None:
         self.current: SharedReactor | None = None
+        self.waited = 0.0
         self.poller = select.epoll()
         self.owners: dict[int, SharedReactor] = {}  # by descriptor; the last reactor that watched it
         self.timers: list[tuple[float, int, DelayedCall, SharedReactor]] = []
@@ -80,8 +83,11 @@ class Loop:
         """Wait until there is work. Then serve the ready descriptors, the calls of threads, and the due timers."""
         timers, calls = self.timers, self._calls
         self._is_waiting = True  # set before the look at the calls, so that a later call wakes us
-        wait = 0.0 if calls else timers[0][0] - monotonic() if timers else LONGEST_WAIT
+        began = monotonic()
+        wait = 0.0 if calls else timers[0][0] - began if timers else LONGEST_WAIT
         events = self.poller.poll(min(max(0.0, wait), LONGEST_WAIT))
+        if wait > 0.0:
+            self.waited += monotonic() - began
         self._is_waiting = False
         try:
             for descriptor, event in events:
@@ -126,6 +132,11 @@ class SharedReactor(EPollReactor):
         self._poller.close()
         self._loop, self._poller = loop, loop.poller
         self.startRunning(installSignalHandlers=False)
+
+    @property
+    def waited(self) -> float:
+        """See :class:`Loop`."""
+        return self._loop.waited
 
     def installWaker(self) -> None:
         """The loop has one for all."""

@@ -9,6 +9,9 @@ from attrs import define
 
 MIRROR = "dfs-mirror"
 
+FURTHER_GATEWAY = "gateway."
+"""With a number, the name of a further gateway process. No disk or member can have such a name."""
+
 STOP_TIMEOUT = 15.0
 """Seconds that a server gets to stop in order."""
 

@@ -10,11 +10,12 @@ from attrs import define, frozen
 from dfs.client.concurrency import pause
 from dfs.runtime.address import Address
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.supervisor import REMOVED, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
-from dfs.serve.launching import MIRROR, STOP_LIMIT, STOP_TIMEOUT, IKeyFile, ILauncher, Start
+from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import Machine
 from dfs.serve.record import CHUNKS, METADATA, DiskRecord
 
@@ -98,6 +99,7 @@ class Servers:
     :ivar has_members: the members are held back while one of them is made the survivor.
     :ivar dismissed: members that are stopped, so that their folders can be deleted.
     :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
+    :ivar ledger: there the gateway says which further gateway processes it wants.
     """
 
     def __init__(
@@ -111,6 +113,7 @@ class Servers:
     ) -> None:
         self.doors = doors
         self.mirrors: dict[str, list[str]] = {}
+        self.ledger = Ledger()
         self.has_gateway = False
         self.has_members = True
         self.dismissed: set[str] = set()
@@ -148,6 +151,8 @@ class Servers:
         self._launcher.poll()
         self._key_file.put(self._machine.key)
         self._follow_members(self._machine.notes.members)
+        if self.has_ended(GATEWAY):
+            self.ledger.want_none()
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
         for name, running in list(self._running.items()):
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
@@ -193,7 +198,8 @@ class Servers:
                 if self.has_members and is_member and disk.saved.member == record.member:
                     yield self._member(disk, record)
         if self.has_gateway:
-            yield self._gateway()
+            yield self._gateway(0)
+            yield from (self._gateway(row) for row, start in enumerate(self.ledger.wanted) if start)
             for name, words in self.mirrors.items():
                 arguments = (self._key_file.path, ",".join(machine.addresses), *words)
                 version = frozenset(machine.addresses), self._others_version
@@ -228,7 +234,7 @@ class Servers:
         )
         return Wanted(record.member, "dfs-meta", arguments, (disk.path, own, self._member_starts), disk)
 
-    def _gateway(self) -> Wanted:
+    def _gateway(self, row: int) -> Wanted:
         machine, doors = self._machine, self.doors
         arguments = (
             f"--key-file={self._key_file.path}",
@@ -237,5 +243,8 @@ class Servers:
             *([f"--https={network.endpoint(doors.https)}"] if doors.https else []),
             f"--advertise={machine.host}",
             *doors.flags,
+            *([f"--ledger={self.ledger.text(row)}"] if self.ledger.is_shared else []),
         )
+        if row:
+            return Wanted(f"{FURTHER_GATEWAY}{row + 1}", "dfs-s3", arguments, self.ledger.wanted[row])
         return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, self._others_version))

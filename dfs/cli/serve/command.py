@@ -24,11 +24,13 @@ from dfs.cli.serve import install, invite
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
-from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
+from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.sigterm import expect_sigterm
+from dfs.disk.real import memory_file
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, STORE, TRASH
 from dfs.runtime.owners import check_owner
@@ -71,10 +73,14 @@ def _name(text: str) -> str:
     return text
 
 
-def _processes(text: str) -> str:
-    if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of processes from 1 to 999")
+def _processes(text: str, most: int = 999) -> str:
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text) or int(text) > most:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of processes from 1 to {most}")
     return text
+
+
+def _gateway_processes(text: str) -> str:
+    return _processes(text, 16)
 
 
 def _folder(text: str) -> str:
@@ -98,6 +104,7 @@ def _mirror(text: str) -> tuple[str, list[str]]:
 
 VARIABLES: dict[str, Callable[[str], str]] = {
     "processes": _processes,
+    "gateway_processes": _gateway_processes,
     "address": _ip,
     "metadata": _folder,
     "gateway": _door,
@@ -127,8 +134,13 @@ def _flags(parser: Parser) -> None:
         "--processes",
         metavar="N",
         type=_processes,
-        help="run the servers in N processes; more use more cores and memory (DFS_PROCESSES; default: half the cores, "
-        "at least 2)",
+        help="run the servers in N processes; more use more cores and memory (DFS_PROCESSES; default: 2)",
+    )
+    add(
+        "--gateway-processes",
+        metavar="N",
+        type=_gateway_processes,
+        help="spread a busy gateway over up to N processes (DFS_GATEWAY_PROCESSES; default: half the cores, at most 4)",
     )
     add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
@@ -186,7 +198,10 @@ def _before(options: argparse.Namespace) -> None:
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
         log = Log(options.verbose, settings[LOG_FORMAT] == "json")
-        options.launcher = Launcher(int(options.processes or default_processes()), len(options.names), log)
+        processes = int(options.processes or DEFAULT_PROCESSES)
+        gateways = int(options.gateway_processes or default_gateways(processes))
+        options.ledger = Ledger.create(gateways, memory_file("ledger")) if gateways > 1 else Ledger()
+        options.launcher = Launcher(processes, len(options.names), log)
 
 
 def _tell(is_json: bool, sentence: str) -> None:
@@ -272,7 +287,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         machine.found()
     await machine.saved()
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
-    servers.mirrors = dict(options.mirror)
+    servers.mirrors, servers.ledger = dict(options.mirror), options.ledger
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
     replication = settings.chosen(REPLICATION)
     announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)

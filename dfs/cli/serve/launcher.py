@@ -28,21 +28,29 @@ from typing import Any, NoReturn
 from attrs import define, field
 
 from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
-from dfs.serve.launching import MIRROR, STOP_LIMIT, Start
+from dfs.runtime.capacity import usable_cores, usable_memory
+from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
+MOST_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
+MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
 
 
 class LauncherGone(Exception):
     """`dfs serve` was killed, and with it all servers."""
 
 
-def default_processes() -> int:
-    """One for two cores, because hashing, disk work and the kernel's network code run beside Python."""
-    return max(2, len(os.sched_getaffinity(0)) // 2)
+def default_gateways(processes: int) -> int:
+    """One for two cores, because storage, hashing and the kernel's network code run beside them. Blocks.
+
+    Whoever asks for one process is short of memory.
+    """
+    fitting = min(int(usable_cores() / 2), usable_memory() // MEMORY_OF_A_GATEWAY, MOST_GATEWAYS)
+    return 1 if processes == 1 else max(1, fitting)
 
 
 def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
@@ -119,7 +127,8 @@ class Launcher:
 
         :param requires: a path that must exist, or the server does not start.
         """
-        hosts = [name] if name in self._failed else hosts_for(plugin, self._processes, self._disks)
+        is_alone = name in self._failed or name.startswith(FURTHER_GATEWAY)
+        hosts = [name] if is_alone else hosts_for(plugin, self._processes, self._disks)
         host = min(hosts, key=lambda host: len(self._links[host].starts) if host in self._links else 0)
         link = self._links.get(host) or self._fork(host)
         self._count += 1

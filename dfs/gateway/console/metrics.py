@@ -25,6 +25,7 @@ from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway, SpaceSample
 from dfs.runtime.address import Address
+from dfs.runtime.ledger import Column
 
 INTERVAL = 1.0
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
@@ -88,7 +89,7 @@ class Reporter:
             monitor = (await self._services.client()).monitor
             metrics = evolve(
                 self._counters.metrics(self._received, self._sent),
-                in_flight=self._services.in_flight,
+                in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
             await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url))

@@ -109,6 +109,11 @@ def is_for_console(request: Request) -> bool:
     return request.path == "/metrics" or f"{request.path}/".startswith((PAGES, SHARE))
 
 
+def needs_first_gateway(request: Request) -> bool:
+    """Of the console's requests, those that depend on what a process remembers: tickets, and what was last seen."""
+    return request.path.startswith(PAGES) and f"{request.method} {request.path.removeprefix(API)}" not in CALLS
+
+
 def _json(document: Document | None, headers: dict[str, str] | None = None) -> Response:
     return Response(200, {"Content-Type": "application/json", **(headers or {})}, json.dumps(document or {}).encode())
 

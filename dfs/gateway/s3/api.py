@@ -172,6 +172,9 @@ class S3:
         self._buckets = Buckets(services)
         self._encryption = encryption.Encryption(services)
 
+    def forget_buckets(self) -> None:
+        self._buckets.forget_all()
+
     def hosted_bucket(self, request: Request) -> str:
         """The bucket that the host name names, "" where the path does."""
         return self._services.config.bucket_of(request.headers.get("host", ""))

@@ -43,10 +43,13 @@ class Bucket:
 
 
 class Buckets:
-    """Looks for buckets with the gateway's own rights: a user may write where they may not list."""
+    """Looks for buckets with the gateway's own rights: a user may write where they may not list.
+
+    Each change is counted in the ledger, so that the other gateway processes forget what they have seen.
+    """
 
     def __init__(self, services: Services) -> None:
-        self._services = services
+        self._services, self._changes = services, services.ledger.changes
         self._seen: dict[str, tuple[float, Bucket]] = {}
         self._rules: dict[str, tuple[float, list[ExpiryRule]]] = {}
 
@@ -54,14 +57,16 @@ class Buckets:
         now = self._services.runtime.reactor.seconds()
         if cached and name in self._seen and now < self._seen[name][0] + FRESH:
             return self._seen[name][1]
+        changes = self._changes.elsewhere
         info = await (await self._services.client()).folders.info(f"{name}/")
-        self.forget(name)
+        self._seen.pop(name, None)
         if not info.exists:
             return None
         bucket = Bucket(info.created_ms, info.has_marker, info.settings)
         if len(self._seen) >= MAX_SEEN:
             self._seen.clear()
-        self._seen[name] = now, bucket
+        if changes == self._changes.elsewhere:  # or the answer may be older than one of them
+            self._seen[name] = now, bucket
         return bucket
 
     async def get(self, name: str, cached: bool = False) -> Bucket:
@@ -88,15 +93,18 @@ class Buckets:
             self._rules.clear()
         if known:
             self._rules[name] = now, known[1]
+        changes = self._changes.elsewhere
         try:
             rules = with_ids(await (await self._services.client()).folders.expiry(f"{name}/"))
         except UnknownRequest:  # older servers have no expiry
             rules = []
-        self._rules[name] = now, rules
+        if changes == self._changes.elsewhere:
+            self._rules[name] = now, rules
         return rules
 
     def forget_rules(self, name: str) -> None:
         self._rules.pop(name, None)
+        self._changes.add(1)
 
     async def mark(self, name: str, fs: Client, properties: Properties | None = None) -> None:
         """Give it a marker unless it has one."""
@@ -106,6 +114,11 @@ class Buckets:
 
     def forget(self, name: str) -> None:
         self._seen.pop(name, None)
+        self._changes.add(1)
+
+    def forget_all(self) -> None:
+        self._seen.clear()
+        self._rules.clear()
 
 
 @record

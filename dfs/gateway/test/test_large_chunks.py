@@ -44,7 +44,7 @@ class LargeChunkTests(GatewayCase):
         self.s3.put_object(**BOX, Key="large", Body=(body := (LARGE * 4)[: 32 * MIB]))
         self.assertEqual(self.records(), 13)
         self.assertTrue(self.get("large") == body)
-        self.assertEqual((self.pool.free, self.pool.downloading), (self.pool.size, 0))
+        self.assertEqual((self.pool.free, self.pool.downloading.total), (self.pool.size, 0))
 
     def test_part_and_unknown_length(self):
         """A part is one chunk, and so is a body whose length is not announced."""

@@ -54,7 +54,7 @@ class MediumTests(GatewayCase):
         self.assertTrue(self.get("long") == content)
         share = Share(self.gateway.services.http.memory)
         share.trust()
-        pool.free = pool.size // 2
+        pool.held.set(pool.size - pool.size // 2)
         self.assertEqual(self.successResultOf(share.for_chunks(1 << 30, 0)), 4 << 20)
 
     def test_one_log_entry(self):

@@ -460,6 +460,8 @@ class CommandTests(SynchronousTestCase):
             "--name Big_Box a",
             "--recover --install a",
             "--processes 0 a",
+            "--gateway-processes 0 a",
+            "--gateway-processes 17 a",
             "--https off --cert c.pem a",
         ):
             self.assertRaises(UsageError, parse, ["serve", *words.split()])

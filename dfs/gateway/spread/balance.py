@@ -1,0 +1,74 @@
+"""How many gateway processes are in use, and which one gets a connection.  Pure.
+
+Requests that meet in one process share batches, so as few processes as possible are in use.  One more is taken when
+those in use are busy, and the last one is given up when the others could do its work with ease.
+
+A connection moves by being *shed*: its next response says ``Connection: close``, and the client's next connection goes
+to the process with the fewest.  That works for TLS too, whose state cannot leave its process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import define
+
+BUSY, EASY = 0.75, 0.5  # shares of its time in which a process does not wait for work
+CALM_ROUNDS = 10  # in a row, until a process is given up
+ALL = 1 << 30  # connections to shed
+
+
+@define
+class Load:
+    """Of one process.
+
+    :ivar busy: the share of the last round in which it did not wait for work.
+    :ivar active: its connections that have a request, or just had one.
+    :ivar spare: those that it may close to make room.
+    """
+
+    busy: float = 0.0
+    connections: int = 0
+    active: int = 0
+    spare: int = 0
+
+
+class Balance:
+    """The methods take the loads of the processes that answer, by row.
+
+    :ivar width: the rows below it are in use.
+    """
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        self.width = 1
+        self._calm = 0
+
+    def choose(self, loads: Mapping[int, Load], is_full: bool) -> int:
+        """The row that gets a new connection, which is counted in its load.
+
+        :param is_full: all together have as many connections as they may, so one of them has to close one.
+        """
+        if is_full:
+            row = max(loads, key=lambda row: loads[row].spare)
+            loads[row].spare -= 1
+        else:
+            row = min((row for row in loads if row < self.width), key=lambda row: loads[row].active)
+        loads[row].active += 1
+        loads[row].connections += 1
+        return row
+
+    def plan(self, loads: Mapping[int, Load]) -> dict[int, int]:
+        """Once a round: adjust the width, and say how many connections each row sheds in the next round."""
+        used = [load for row, load in loads.items() if row < self.width]
+        work, active = sum(load.busy for load in used), sum(load.active for load in used)
+        self._calm = self._calm + 1 if work < EASY * (self.width - 1) or active < self.width else 0
+        if self.width < min(self._most, active) and work >= BUSY * self.width:
+            self.width += 1
+        elif self.width > 1 and self._calm >= CALM_ROUNDS:
+            self.width, self._calm = self.width - 1, 0
+        fair, has_room = -(-active // len(used)), any(load.busy < BUSY for load in used)
+        return {
+            row: ALL if row >= self.width else max(0, load.active - fair) if has_room and load.busy >= BUSY else 0
+            for row, load in loads.items()
+        }

@@ -1,0 +1,148 @@
+"""What the first and a further gateway send to each other.
+
+A further gateway makes two pairs of sockets, and sends one end of its *link* and both ends of its *queue* to the lobby.
+The link carries the messages below.  The queue carries the clients' connections; the first can read it too, and so
+takes back what a further one has left there.  The kernel gives each connection to one of them only.
+
+Both sides are forks of one process, and nobody else can reach these sockets.  So the messages are pickled, and have no
+version.
+"""
+
+from __future__ import annotations
+
+import pickle
+import socket
+from array import array
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import frozen
+from twisted.internet.protocol import Factory
+from twisted.protocols.basic import Int32StringReceiver
+
+from dfs.gateway.http import Exchange, HttpServer
+from dfs.gateway.spread.balance import Load
+from dfs.runtime.ledger import Column
+
+TICK = 0.25  # seconds between two turns
+ROUND = 4  # ticks between two plans
+PLAIN, SECURE = b"http", b"https"
+
+
+@frozen
+class Turn:
+    """The first asks for a report.
+
+    :ivar shed: how many connections to shed from now on; None leaves that as it is.
+    :ivar certificate: with its key, as PEM; empty unless it is new.
+    """
+
+    shed: int | None
+    certificate: bytes
+
+
+@frozen
+class Report:
+    """:ivar exchanges: the requests that have ended since the last report."""
+
+    load: Load
+    exchanges: list[Exchange]
+
+
+@frozen
+class Question:
+    """A request that only the first can answer."""
+
+    number: int
+    method: str
+    raw_path: str
+    raw_query: str
+    path: str
+    query: dict[str, str]
+    headers: dict[str, str]
+    secure: bool
+    peer: str
+    body: bytes
+
+
+@frozen
+class Answer:
+    number: int
+    status: int
+    headers: dict[str, str]
+    body: bytes
+
+
+class Link(Int32StringReceiver):
+    MAX_LENGTH = 16 << 20
+
+    def __init__(self, receive: Callable[[Any], None], lose: Callable[[], None]) -> None:
+        self._receive, self._lose = receive, lose
+
+    def adopt(self, reactor: Any, end: socket.socket) -> None:
+        """Run on this socket, which is the link's from now on."""
+        factory: Any = Factory.forProtocol(lambda: self)
+        with end:
+            end.setblocking(False)
+            reactor.adoptStreamConnection(end.fileno(), socket.AF_UNIX, factory)
+
+    def send(self, message: Turn | Report | Question | Answer) -> None:
+        self.sendString(pickle.dumps(message))  # type: ignore[no-untyped-call]
+
+    def stringReceived(self, string: bytes) -> None:
+        self._receive(pickle.loads(string))  # noqa: S301 - see above
+
+    def connectionLost(self, reason: object = None) -> None:
+        self._lose()
+
+
+def next_sockets(end: socket.socket, most: int) -> tuple[bytes, list[socket.socket]]:
+    """The next datagram, or an empty one, and its sockets.  A process that is out of descriptors gets fewer of them."""
+    descriptors = array("i")
+    try:  # socket.recv_fds drops its flags
+        words, extras, _, _ = end.recvmsg(64, socket.CMSG_LEN(most * descriptors.itemsize), socket.MSG_CMSG_CLOEXEC)
+    except OSError:
+        return b"", []
+    for _, _, content in extras:
+        descriptors.frombytes(content)
+    return words, [socket.socket(fileno=each) for each in descriptors]
+
+
+def send_sockets(end: socket.socket, words: bytes, sockets: Sequence[socket.socket]) -> bool:
+    """Whether they were sent; not if too many wait already."""
+    try:
+        socket.send_fds(end, [words], [each.fileno() for each in sockets])
+    except OSError:
+        return False
+    return True
+
+
+def serve_queue(queue: socket.socket, http: HttpServer, tls: Any) -> None:
+    """Take all connections that wait in a queue."""
+    while (found := next_sockets(queue, 1))[0]:
+        for connection in found[1]:
+            http.adopt(connection, tls if found[0] == SECURE else None)
+
+
+class Gauge:
+    """Measures the load of this process.
+
+    :param waited: the seconds for which its event loop has waited for work so far.
+    """
+
+    def __init__(self, http: HttpServer, waited: Callable[[], float]) -> None:
+        self._http, self._waited, self._seconds = http, waited, http.runtime.reactor.seconds
+        self._looks = [(self._seconds(), waited())] * ROUND
+
+    def read(self) -> Load:
+        """Once a tick.  It also brings this process's row of the ledger up to date."""
+        http, now, waited = self._http, self._seconds(), self._waited()
+        (then, waited_then), self._looks = self._looks[0], [*self._looks[1:], (now, waited)]
+        http.memory.ledger[Column.REQUESTS].set(http.in_flight)
+        http.memory.ledger.publish()
+        return Load(
+            1 - (waited - waited_then) / (now - then) if now - then >= ROUND * TICK / 2 else 0.0,
+            len(http.connections),
+            sum(each.idle_since is None or each.idle_since > now - TICK for each in http.connections),
+            sum(not each.share.is_trusted for each in http.connections),
+        )
