@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import hmac
 import json
+import linecache
 import os
 import select
 import signal
@@ -72,6 +74,27 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     return [f"{kind}-{number}" for number in range(1, count + 1)]
 
 
+def _prepare_for_sharing() -> None:
+    """Do once what every process would do, because a fork gets its own copy of each page that it writes to."""
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+    from dfs.kv.engines import large_engine
+
+    gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
+    for name in SHARED_MODULES:
+        if name in PLUGINS.values():
+            linecache.clearcache()  # attrs keeps the source of its generated methods there
+            gc.collect()
+        import_module(name)
+    large_engine()  # imports it
+    nothing = bytes(32)  # OpenSSL builds its tables at their first use; this draws no random numbers
+    key = X25519PrivateKey.from_private_bytes(nothing)
+    AESGCM(hmac.digest(key.exchange(key.public_key()), nothing, "sha256")).encrypt(nothing[:12], nothing, None)
+    gc.collect()
+    gc.freeze()  # a collection would write to every shared page
+
+
 @define
 class _Link:
     """To one host."""
@@ -89,13 +112,7 @@ class Launcher:
     """
 
     def __init__(self, processes: int, disks: int, log: Log) -> None:
-        from dfs.kv.engines import large_engine
-
-        for name in SHARED_MODULES:
-            import_module(name)
-        large_engine()  # imports it
-        gc.collect()
-        gc.freeze()  # a collection would write to every shared page
+        _prepare_for_sharing()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._processes, self._disks = processes, disks
         self._links: dict[str, _Link] = {}
