@@ -1,4 +1,4 @@
-"""The gateway: one process that opens a cluster to HTTP.  It keeps no state, so any number can run side by side.
+"""The gateway opens a cluster to HTTP.  It keeps no state, so any number can run side by side.
 
 tap          ``twistd dfs-s3``: options, and the checks before the start
 server       listens, and passes each request to S3 or to the console

@@ -5,6 +5,8 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.serve import launcher
+
 PROGRAM = """
 import os, signal, sys
 from dfs.cli.serve import launcher
@@ -15,6 +17,16 @@ print(flush=True)
 while True:
     signal.pause()
 """
+
+
+class DefaultTests(SynchronousTestCase):
+    def test_gateways(self):
+        """One for every two cores, from one to four, unless memory is short."""
+        cases = [(0.5, 8, 2, 1), (3.9, 8, 2, 1), (4, 8, 2, 2), (64, 8, 2, 4), (8, 1, 2, 1), (8, 2, 2, 2), (8, 8, 1, 1)]
+        for cores, gibibytes, processes, expected in cases:
+            self.patch(launcher, "usable_cores", lambda cores=cores: cores)
+            self.patch(launcher, "usable_memory", lambda gibibytes=gibibytes: gibibytes << 30)
+            self.assertEqual(launcher.default_gateways(processes), expected)
 
 
 class EndTests(SynchronousTestCase):

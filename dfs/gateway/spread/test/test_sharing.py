@@ -7,6 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.real import memory_file
+from dfs.gateway.console.routes import API
 from dfs.gateway.memory import POLL, Memory, Share
 from dfs.gateway.server import Gateway
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
@@ -90,6 +91,11 @@ class BucketTests(GatewayCase):
         self.at(0).put_object(**BOX, Key="a")
         self.at(1).put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
         self.assertTrue(self.at(0).delete_object(**BOX, Key="a").get("DeleteMarker"))
+
+    def test_signing_in(self):
+        """Only the first gateway knows which tickets are used, so a further one signs nobody in without it."""
+        self.at(1)
+        self.assertEqual(self.ask("POST", API + "login", b"{}", {"X-Dfs-Token": "x"}).status, 503)
 
     def test_lifecycle(self):
         """The next answer of another gateway tells of a new rule."""
