@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import hmac
 import json
+import linecache
 import os
 import select
 import signal
@@ -28,21 +30,29 @@ from typing import Any, NoReturn
 from attrs import define, field
 
 from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
-from dfs.serve.launching import MIRROR, STOP_LIMIT, Start
+from dfs.runtime.capacity import usable_cores, usable_memory
+from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
+MOST_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
+MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
 
 
 class LauncherGone(Exception):
     """`dfs serve` was killed, and with it all servers."""
 
 
-def default_processes() -> int:
-    """One for two cores, because hashing, disk work and the kernel's network code run beside Python."""
-    return max(2, len(os.sched_getaffinity(0)) // 2)
+def default_gateways(processes: int) -> int:
+    """One for two cores, because storage, hashing and the kernel's network code run beside them. Blocks.
+
+    Whoever asks for one process is short of memory.
+    """
+    fitting = min(int(usable_cores() / 2), usable_memory() // MEMORY_OF_A_GATEWAY, MOST_GATEWAYS)
+    return 1 if processes == 1 else max(1, fitting)
 
 
 def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
@@ -64,6 +74,27 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     return [f"{kind}-{number}" for number in range(1, count + 1)]
 
 
+def _prepare_for_sharing() -> None:
+    """Do once what every process would do, because a fork gets its own copy of each page that it writes to."""
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+    from dfs.kv.engines import large_engine
+
+    gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
+    for name in SHARED_MODULES:
+        if name in PLUGINS.values():
+            linecache.clearcache()  # attrs keeps the source of its generated methods there
+            gc.collect()
+        import_module(name)
+    large_engine()  # imports it
+    nothing = bytes(32)  # OpenSSL builds its tables at their first use; this draws no random numbers
+    key = X25519PrivateKey.from_private_bytes(nothing)
+    AESGCM(hmac.digest(key.exchange(key.public_key()), nothing, "sha256")).encrypt(nothing[:12], nothing, None)
+    gc.collect()
+    gc.freeze()  # a collection would write to every shared page
+
+
 @define
 class _Link:
     """To one host."""
@@ -81,13 +112,7 @@ class Launcher:
     """
 
     def __init__(self, processes: int, disks: int, log: Log) -> None:
-        from dfs.kv.engines import large_engine
-
-        for name in SHARED_MODULES:
-            import_module(name)
-        large_engine()  # imports it
-        gc.collect()
-        gc.freeze()  # a collection would write to every shared page
+        _prepare_for_sharing()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._processes, self._disks = processes, disks
         self._links: dict[str, _Link] = {}
@@ -119,7 +144,8 @@ class Launcher:
 
         :param requires: a path that must exist, or the server does not start.
         """
-        hosts = [name] if name in self._failed else hosts_for(plugin, self._processes, self._disks)
+        is_alone = name in self._failed or name.startswith(FURTHER_GATEWAY)
+        hosts = [name] if is_alone else hosts_for(plugin, self._processes, self._disks)
         host = min(hosts, key=lambda host: len(self._links[host].starts) if host in self._links else 0)
         link = self._links.get(host) or self._fork(host)
         self._count += 1
