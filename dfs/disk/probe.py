@@ -36,6 +36,8 @@ LONG_TICK = 20.0
 """Seconds.  A longer interval is cut into ticks of at least this length, so that a disk can spin up within PATIENCE."""
 DOUBT = 5.0
 """Seconds for which a call waits for the disk until that is a reason to probe it."""
+RESTING = 300.0
+"""Seconds between two probes from which a disk may spin down."""
 PROCESS_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))
 
 
@@ -166,7 +168,7 @@ class DiskWatch:
     def __init__(
         self, probe: Probe, run: Callable[..., Deferred[Any]], interval: float, found: Callable[[Condition], None]
     ) -> None:
-        self.probe = probe
+        self.probe, self.interval = probe, interval
         self.condition = SOUND
         self._run, self._tell = run, found
         self._interval_ticks, self._rested_ticks = max(1, int(interval // LONG_TICK)), 0

@@ -50,6 +50,9 @@ MOST_UNREADABLE = 8
 SLOW = 10.0
 """Seconds after which a call that has not ended tells that the disk is in trouble."""
 
+SPIN_UP = 30.0
+"""The same for a disk that is probed so seldom that it may spin down."""
+
 TROUBLED = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""
 
@@ -173,8 +176,8 @@ class DamageCheck:
         """Why this server should get no new replicas; "" for nothing."""
         if self._disk.failure:
             return f"its disk {describe(self._disk.condition)}"
-        if self._disk.waited > SLOW:
-            return f"its disk has not answered for more than {SLOW:g} s"
+        if self._disk.waited > SLOW and self._disk.waited > (slow := SPIN_UP if self._disk.may_sleep else SLOW):
+            return f"its disk has not answered for more than {slow:g} s"
         if not self._disk.is_space_known:
             return "its data folder cannot be found, or its disk does not report its free space"
         if self._disk.refusal:

@@ -26,7 +26,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.marks import MarksOf
-from dfs.disk.probe import SOUND, Condition, DiskState, DiskWatch, describe
+from dfs.disk.probe import RESTING, SOUND, Condition, DiskState, DiskWatch, describe
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
 
@@ -121,6 +121,10 @@ class StoreDisk:
         """For how many seconds the oldest call on a thread has waited for the disk."""
         oldest = next(iter(self._calls.values()), None)
         return 0.0 if oldest is None else float(self._runtime.reactor.seconds() - oldest)
+
+    @property
+    def may_sleep(self) -> bool:
+        return self.watch is not None and self.watch.interval >= RESTING
 
     def entropy(self, length: int) -> bytes:
         """Random bytes, for names that no other file has."""
