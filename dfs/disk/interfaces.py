@@ -172,6 +172,10 @@ class ISharedSync(Interface):
         """The same for :meth:`IDisk.sync_folder`.  Raises DiskError."""
 
 
+class ITrustedFile(IDiskFile):
+    """A file that was passed by a process of this user or of root.  Either could change this process anyway."""
+
+
 class IFilePassing(Interface):
     """What the kernel's files can, and simulated ones cannot: an open file goes to another process of the machine,
     which reads it by itself.  A disk provides it beside :class:`IDisk`, or does not."""
@@ -182,3 +186,29 @@ class IFilePassing(Interface):
     def ask_for_file(name: str, question: bytes, timeout: float) -> IDiskFile | None:
         """Connect to the UNIX socket of this name, send ``question``, and take the open file that the first byte of the
         answer brings; None where it comes without one.  Waits at most ``timeout`` seconds for each step."""
+
+
+class ISharedMemory(Interface):
+    """Memory that other processes of the same user can read."""
+
+    address = Attribute("A str by which they find it.  Nobody can guess it.")
+
+    def write(pieces: Sequence[memoryview]) -> None:
+        """Put these at its start, one after the other.  Raises DiskError."""
+
+    def close() -> None:
+        """Give it back to the system."""
+
+
+class IMachine(Interface):
+    """What the processes of one machine can share (doc/adr/neighbours.md).  A disk can be adapted to it, or cannot.
+    No call waits for a disk, so all may be made on the reactor thread."""
+
+    def share_memory() -> ISharedMemory:
+        """Raises DiskError."""
+
+    def read_memory(address: str, length: int, offset: int) -> bytes:
+        """A copy of exactly so many bytes.  The address may come from anybody.  Raises DiskError."""
+
+    def disk_of(server: str) -> IDisk:
+        """The file system in which the paths of this chunk server lie."""

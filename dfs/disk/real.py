@@ -25,6 +25,7 @@ import os
 import shutil
 import socket
 import stat as modes
+import struct
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -32,10 +33,22 @@ from typing import Any
 
 from zope.interface import implementer
 
-from dfs.disk import btrfs, syncfs
+from dfs.disk import btrfs, shared_memory, syncfs
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IFilePassing, ISharedSync, Space
+from dfs.disk.interfaces import (
+    FileStat,
+    IDisk,
+    IDiskFile,
+    IDiskLock,
+    IFilePassing,
+    IMachine,
+    ISharedMemory,
+    ISharedSync,
+    ITrustedFile,
+    Space,
+)
 
+_PEER = struct.Struct("iII")  # process, user, group
 ERRORS: dict[int, type[DiskError]] = {
     errno.ENOENT: NotFound,
     errno.ENOTDIR: NotFound,
@@ -324,7 +337,30 @@ class RealLock(RealFile):
         self.close()
 
 
-@implementer(IDisk, IFilePassing, ISharedSync)
+@implementer(ITrustedFile)
+class TrustedFile(RealFile):
+    """See ITrustedFile."""
+
+
+def user_at(connection: socket.socket) -> int:
+    """The user of the process at the other end of a UNIX socket."""
+    _, user, _ = _PEER.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
+    return int(user)
+
+
+@implementer(ISharedMemory)
+class SharedMemory(RealFile):
+    def __init__(self) -> None:
+        name = shared_memory.new_name()
+        with translated("shared memory"):
+            super().__init__("shared memory", memory_file(name))
+        self.address = shared_memory.address_of(self.fileno(), name)
+
+    def write(self, pieces: Sequence[memoryview]) -> None:
+        self.pwrite(pieces, 0)
+
+
+@implementer(IDisk, IFilePassing, IMachine, ISharedSync)
 class RealDisk:
     """The file system of this process.
 
@@ -473,6 +509,16 @@ class RealDisk:
                 raise
         return RealLock(path, descriptor, self._files)
 
+    def share_memory(self) -> SharedMemory:
+        return SharedMemory()
+
+    def read_memory(self, address: str, length: int, offset: int) -> bytes:
+        with translated("shared memory"):
+            return shared_memory.read(address, length, offset)
+
+    def disk_of(self, server: str) -> RealDisk:
+        return self
+
     def descriptor(self, file: IDiskFile) -> int:
         assert isinstance(file, RealFile)
         return file.fileno()
@@ -482,9 +528,11 @@ class RealDisk:
         with translated(shown), socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
             asking.settimeout(timeout)
             asking.connect(name)
+            user = user_at(asking)
             asking.sendall(question)
             # Not socket.recv_fds, which forgets its flags: the descriptor would be inherited.
             answer, passed, _, _ = asking.recvmsg(1, socket.CMSG_LEN(DESCRIPTOR), socket.MSG_CMSG_CLOEXEC)
             if not answer:
                 raise OSError(errno.ECONNRESET, "no answer came")
-        return RealFile(f"a file from {shown}", int.from_bytes(passed[0][2], sys.byteorder)) if passed else None
+        kind = TrustedFile if user in (0, os.geteuid()) else RealFile
+        return kind(f"a file from {shown}", int.from_bytes(passed[0][2], sys.byteorder)) if passed else None

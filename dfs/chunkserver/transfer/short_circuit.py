@@ -24,6 +24,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IFilePassing
+from dfs.disk.real import user_at
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.short_circuit import ELSEWHERE, HERE, Question, decode_question, question_length, socket_name
 
@@ -36,7 +37,6 @@ PATIENCE = 5.0
 REST = 1.0  # seconds without accepting, when the process has no descriptor left
 READ = 4096  # bytes; a question has a few hundred
 
-_PEER = struct.Struct("iII")  # process, user, group
 
 Check = Callable[[Question, int], None]
 """Raises DFSError unless this user of the machine may have the file."""
@@ -87,8 +87,7 @@ class FileRequest(Watched):
             return self.connectionLost()
         if self._timer is not None:
             self._stop_watching()
-        _, uid, _ = _PEER.unpack(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
-        disk, path = self._server.store.disk, self._server.path_for(question, uid)
+        disk, path = self._server.store.disk, self._server.path_for(question, user_at(self._socket))
         self._answering = disk.run(_answer, disk.files, path, self._socket).addBoth(self._answered)
 
     def _wait(self) -> None:

@@ -13,16 +13,18 @@ from __future__ import annotations
 import hashlib
 import os
 import threading
-from contextlib import suppress
+from contextlib import closing, suppress
+from typing import Any
 
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 from twisted.python.failure import Failure
+from xxhash import xxh3_128
 
 from dfs.client.concurrency import after, at_most, locked
 from dfs.client.destination import Destination
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDiskFile, IFilePassing
+from dfs.disk.interfaces import IDiskFile, IFilePassing, ITrustedFile
 from dfs.protocol.errors import Cancelled, DeadlinePassed, ReplicaCorrupt
 from dfs.protocol.messages import ChunkInfo
 from dfs.protocol.security.credentials import Credential
@@ -61,14 +63,17 @@ class Copy:
         file = files.ask_for_file(name, question, timeout)
         if file is None:
             return False
-        try:
-            self._copy(file)
-        finally:
-            file.close()
+        fast_hash = self._chunk.fast_hash if ITrustedFile.providedBy(file) else None
+        with closing(file):
+            if fast_hash is not None and self._copy(file, xxh3_128()) == fast_hash:
+                return True
+            if self._copy(file, hashlib.sha256()) != self._chunk.sha256:
+                raise ReplicaCorrupt(f"{self._node} holds other bytes than were committed", nodes=(self._node,))
         return True
 
-    def _copy(self, file: IDiskFile) -> None:
-        digest = hashlib.sha256()
+    def _copy(self, file: IDiskFile, digest: Any) -> bytes:
+        """Write the chunk from its start, and return its hash."""
+        self.done = 0
         while self.done < self._chunk.length:
             if self._over:  # before the next read, which may hang
                 raise Cancelled("the read was given up")
@@ -81,8 +86,7 @@ class Copy:
                     raise Cancelled("the read was given up")
                 self._destination.write(self.done, (memoryview(content),))
             self.done += len(content)
-        if digest.digest() != self._chunk.sha256:
-            raise ReplicaCorrupt(f"{self._node} holds other bytes than were committed", nodes=(self._node,))
+        return bytes(digest.digest())
 
     def give_up(self) -> bool:
         """From the reactor's thread: write nothing more.  False while something is being written: then wait for the
