@@ -96,13 +96,13 @@ def traces(options: argparse.Namespace) -> Count:
 
 
 def features(options: argparse.Namespace) -> Count:
-    """Short runs that exercise history, erasure coding or the claims of Health."""
-    failed = 0
-    for focus in ("history", "coding", "health"):
+    """Short runs that exercise history, erasure coding, the short ways or the claims of Health."""
+    failed, names = 0, ("history", "coding", "short-ways", "health")
+    for focus in names:
         seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
         status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
         failed += len(document(text).get("violations", [])) or int(status != 0)
-    return max(3 * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of history, coding and health"
+    return max(len(names) * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of {', '.join(names)}"
 
 
 def disks(options: argparse.Namespace) -> Count:

@@ -31,6 +31,7 @@ from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.jobs.rebuild import RebuildRequests
 from dfs.chunkserver.jobs.remove import Remover
 from dfs.chunkserver.jobs.worker import Worker
+from dfs.chunkserver.neighbour import Neighbour
 from dfs.chunkserver.reports.commit import CommitBatcher
 from dfs.chunkserver.reports.heartbeat import NodeInfo, NodeStatus
 from dfs.chunkserver.reports.members import Reporters
@@ -47,7 +48,7 @@ from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.keys import WARNING
 from dfs.disk.probe import DOUBT, SOUND, Condition, DiskWatch, Probe
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -102,6 +103,7 @@ class ChunkServer(Service):
         self.service: ChunkService | None = None
         self.port: IListeningPort | None = None
         self._file_server: short_circuit.FileServer | None = None
+        self._neighbour: Neighbour | None = None
         self._folder: OpenFolder | None = None
         self._factory: ServerFactory | None = None
         self._leader: LeaderCaller | None = None
@@ -266,6 +268,9 @@ class ChunkServer(Service):
             self._file_server = short_circuit.listen(
                 runtime.reactor, self.cluster, config.node, store, gets.traffic, gate.check_local_read
             )
+        if config.short_circuit and (machine := IMachine(self.disk, None)) is not None:
+            neighbour = Neighbour(services, service, gets.traffic, machine, encryption.sealed_key(folder))
+            self._neighbour = runtime.chunk_servers[self.cluster, config.node] = neighbour
         self._reporters = Reporters(status, identity, config.meta, self._leader, self._refused)
 
     async def _listen(self, factory: ServerFactory) -> None:
@@ -343,6 +348,8 @@ class ChunkServer(Service):
             await self._starting
         if self._probing is not None:
             self._probing[0].stop()
+        if self._neighbour is not None:  # no successor can have taken its place, because the folder is still locked
+            self.runtime.chunk_servers.pop((self.cluster, self.config.node), None)
         if self._file_server is not None:
             self._file_server.connectionLost()
         if self.port is not None:

@@ -136,7 +136,7 @@ class ChunkService:
         self._gate.check_connection(connection)
         payload: Payload
         if isinstance(request, PutChunks):
-            self._check_room(request)
+            self.check_room(request)
             check_batch(request, connection.peer, self._gate)
             if isinstance(request, PutShards):
                 payload = ShardBatchPayload(self._services, request, self._gate.sign_receipt, connection.is_local)
@@ -150,17 +150,23 @@ class ChunkService:
             self._check_put(request)
             self._check_grant(connection, request)
             payload = ChunkPayload(self._services, request, _is_chunk_server(connection))
+        put = self.begin(payload, stream)
+        return put, put.answer
+
+    def begin(self, payload: Payload, stream: IIncomingStream) -> Put:
+        """A put whose request was checked."""
         put = Put(self._services, payload, stream)
         self._puts.add(put)
         put.finished.addCallback(lambda _: self._put_finished(put))  # type: ignore[unused-awaitable]
-        return put, put.answer
+        return put
 
     def _check_put(self, request: PutChunk) -> None:
-        self._check_room(request)
+        self.check_room(request)
         if not 0 < request.limit <= MAX_CHUNK_SIZE or (request.length is not None and request.length > request.limit):
             raise BadRequest(f"a chunk may have at most {MAX_CHUNK_SIZE} bytes, and must not exceed its own limit")
 
-    def _check_room(self, request: PutChunk | PutChunks) -> None:
+    def check_room(self, request: PutChunk | PutChunks) -> None:
+        """Raises DFSError unless this server is the put's target, and can take it now."""
         node = self._services.node
         if self._draining:
             raise Unavailable(f"{node} is stopping", nodes=(node,))

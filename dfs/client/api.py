@@ -41,8 +41,10 @@ from dfs.client.context import UPLOAD_MEMORY, Context
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.as_user import as_user
 from dfs.client.context.corruption_reports import Reports
+from dfs.client.context.local_files import LocalFiles
 from dfs.client.context.login import LoginSearch, with_login
 from dfs.client.context.session import Session
+from dfs.client.context.shared_memory import SharedMemories
 from dfs.client.download.chunk_map import ChunkMap, find_file, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.download.short_circuit import ShortCircuit
@@ -66,7 +68,8 @@ from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, check_source, upload_any
 from dfs.client.versions import Versions
 from dfs.client.watch import FileEvent, batches
-from dfs.disk.interfaces import IDisk, IFilePassing
+from dfs.disk.interfaces import IDisk, IFilePassing, IMachine
+from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
@@ -117,7 +120,7 @@ class ClientOptions:
     :ivar hedge_after: a second replica is asked after this long without an answer.
     :ivar state_folder: where interrupted uploads are remembered.  The default is DFS_STATE or ``$XDG_STATE_HOME/dfs``.
     :ivar any_member: let every metadata server answer lookups, not only the leader.  Answers are still up to date.
-    :ivar short_circuit: read directly from the files of chunk servers on this machine.
+    :ivar short_circuit: use the files of chunk servers on this machine, and shared memory, instead of sockets.
     :ivar login: a login, its text, or the path of a file that holds it.  The default is DFS_LOGIN or the saved login.
     :ivar upload_memory: a ``ByteSemaphore`` of :mod:`dfs.client.concurrency` for the chunks in flight of all uploads.
         By default the clients of a reactor share one of 96 MiB.
@@ -181,6 +184,9 @@ class Client:
         context = self._context
         await self._recipes.close()
         await context.reports.finish()
+        for short_way in context.local_files, context.shared_memory:
+            if short_way is not None:
+                short_way.close()
         ends: tuple[Deferred[None], ...] = (context.pool.stop(), context.caller.stop())
         await at_most(context.runtime.reactor, CLOSING, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:
@@ -725,6 +731,12 @@ def known_meta(client: Client) -> tuple[str, ...]:
     return client._context.caller.known
 
 
+def use_disk_keys(client: Client, keys: DiskKeys | None) -> None:
+    """Let it read the files of encrypted disks on this machine itself."""
+    if client._context.local_files is not None:
+        client._context.local_files.disk_keys = keys
+
+
 def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, options: ClientOptions | None) -> Context:
     """What one client's operations share.  Nothing is connected yet."""
     options = options or ClientOptions()
@@ -736,6 +748,7 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
     if options.short_circuit and IFilePassing.providedBy(disk):
         files: Any = disk
         short_circuit = ShortCircuit(runtime, files, options.hedge_after, options.idle_timeout)
+    machine = IMachine(disk, None) if options.short_circuit else None
     return Context(
         runtime,
         disk,
@@ -750,6 +763,8 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
         AnyMember(caller) if options.any_member else None,
         short_circuit,
         search=LoginSearch(login, is_over=login is not None or not is_real),
+        local_files=LocalFiles(runtime, machine, options.hedge_after) if machine else None,
+        shared_memory=SharedMemories(runtime.reactor, machine) if machine else None,
     )
 
 

@@ -23,7 +23,7 @@ from dfs.client.folders import is_marker
 from dfs.client.progress import Meter
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import HeldSource, get_small, open_small
+from dfs.client.small.small import HeldSource, get_small, open_small, read_local
 from dfs.client.small.write_files import Write, sync_file, write_files
 from dfs.client.upload.begin import (
     REPLACE,
@@ -319,7 +319,11 @@ class DownloadMany:
         if not info.size:
             return b""
         opened = await open_small(self._requests, GetFile(None, info.file_id))
-        return None if opened.chunk is None else await get_small(self._requests, info, opened.chunk)
+        if opened.chunk is None:
+            return None
+        if pieces := await read_local(self._context, info, opened.chunk):
+            return b"".join(pieces)[: info.size]
+        return await get_small(self._requests, info, opened.chunk)
 
     async def _write_all(self, writes: Sequence[Write]) -> Sequence[bool | DFSError]:
         try:

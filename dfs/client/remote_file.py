@@ -22,7 +22,7 @@ from dfs.client.download.download import InMemory, stream_chunks
 from dfs.client.download.read import read_chunk
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import get_small, open_small
+from dfs.client.small.small import get_small, open_small, read_local
 from dfs.protocol.errors import DFSError, UnknownRequest
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenRange, RangeOpened
@@ -131,7 +131,7 @@ class RemoteFile:
         """:param only: its chunk, if it has just one and that is known."""
         self._requests, self._context = requests, requests.context
         self._parallel = parallel
-        self._only = only
+        self._only, self._placed = only, only if only is not None and only.places else None
         self._position = position
         self._ahead = ReadAhead(self._fetch, info.size)
         self._lock = Lock()  # each read goes on where the one before ended
@@ -221,7 +221,11 @@ class RemoteFile:
         self._check_open()
         end = _end_of(offset, length, self.size)
         is_batched = self._only is not None and end - offset == self.size <= min(MAX_BATCH, memory or MAX_BATCH)
-        if end > offset and (end - offset <= PIECE or is_batched):
+        if end - offset == self.size <= (memory or self.size) and (pieces := await self._read_local()):
+            whole = kind(0, self.size)
+            whole.write(0, [memoryview(piece) for piece in pieces])
+            await write(whole)
+        elif end > offset and (end - offset <= PIECE or is_batched):
             small = kind(0, end - offset)
             small.write(0, [memoryview(await self._fetch(offset, end))])
             await write(small)
@@ -316,9 +320,16 @@ class RemoteFile:
         self._position = at
         return b"".join(pieces)
 
+    async def _read_local(self) -> list[bytes] | None:
+        """The places are tried once, by the read that follows the open.  Later ones need a valid grant again."""
+        chunk, self._placed = self._placed, None
+        return None if chunk is None else await read_local(self._context, self.info, chunk)
+
     async def _fetch(self, offset: int, end: int) -> bytes:
         if end <= offset:
             return b""
+        if (offset, end) == (0, self.info.size) and (local := await self._read_local()):
+            return b"".join(local)[:end]
         if self._only is not None and (offset, end) == (0, self.info.size):
             content = await get_small(self._requests, self.info, self._only)
             if content is not None:

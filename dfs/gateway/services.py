@@ -7,10 +7,11 @@ from collections.abc import Callable
 from attrs import frozen
 from twisted.logger import Logger
 
-from dfs.client.api import Client, ClientOptions, connect
+from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.client.health import Health
 from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
+from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
 from dfs.gateway.memory import DEFAULT_MEMORY, Memory
@@ -46,6 +47,7 @@ class GatewayConfig:
     memory: int = DEFAULT_MEMORY
     ready_file: str = ""
     chunk_size: int | None = None
+    disk_keys: DiskKeys | None = None
 
     def bucket_of(self, host: str) -> str:
         """The bucket that a Host header names, "" where the path names it."""
@@ -82,6 +84,7 @@ class Services:
         if self._client is None:
             options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)
             client = connect(self.config.meta, runtime=self.runtime, options=options)
+            use_disk_keys(client, self.config.disk_keys)
             await client.__aenter__()
             if self._client is None:
                 self._client = client

@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,7 +15,8 @@ from twisted.application.service import IService
 from dfs.client import logins
 from dfs.client.api import default_state_folder
 from dfs.disk.errors import DiskError
-from dfs.disk.real import OpenFiles
+from dfs.disk.keys import DiskKeys, WrongKey
+from dfs.disk.real import OpenFiles, RealDisk
 from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
@@ -26,7 +28,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import check_port_free
 from dfs.runtime.memory import keep_freed_memory, release_when_idle
-from dfs.runtime.options import CHUNK_SIZE, GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
+from dfs.runtime.options import CHUNK_SIZE, DISK_KEY_FILE, GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
@@ -75,6 +77,7 @@ class Options(DaemonOptions):
             patience=settings[PATIENCE],
             memory=settings[GATEWAY_MEMORY],
             ready_file=os.path.abspath(self["ready-file"]) if self["ready-file"] else "",
+            disk_keys=_disk_keys(),
         )
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
@@ -127,6 +130,14 @@ class Options(DaemonOptions):
         if not folder:
             raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
         return certificate.from_files(*certificate.self_signed(folder, hosts))
+
+
+def _disk_keys() -> DiskKeys | None:
+    """`dfs serve` passes them on, so that the gateway can read encrypted disks itself.  It works without them too."""
+    with suppress(WrongKey):
+        if path := os.environ.get(DISK_KEY_FILE.name):
+            return DiskKeys.read(RealDisk(), path)
+    return None
 
 
 def makeService(options: Options) -> IService:

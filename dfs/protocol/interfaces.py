@@ -16,10 +16,12 @@ from zope.interface import Attribute, Interface
 
 from dfs.codec.record import record
 from dfs.protocol.errors import DFSError
+from dfs.protocol.messages.batches import ChunksWritten, PutChunks
+from dfs.protocol.messages.files import ReplicaPlace
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.keys import KeyRing
-from dfs.protocol.values import Purpose, Role
+from dfs.protocol.values import ChunkRef, Purpose, Role
 from dfs.runtime.tcp import TcpInfo
 
 SPOKEN = (1, 1)
@@ -203,3 +205,15 @@ class IService(Interface):
 
     def message_received(connection: IConnection, payload: bytes) -> None:
         """A one-way message.  Raises DFSError where the connection is to end with that reason."""
+
+
+class INeighbour(Interface):
+    """What a chunk server does for a metadata server in its own process (doc/adr/neighbours.md).  No byte of a file
+    passes here.  The metadata server has checked the client's rights."""
+
+    def locate(ref: ChunkRef) -> ReplicaPlace | None:
+        """Where a replica lies now.  None if it is to be read over a socket."""
+
+    def put_shared(request: PutChunks, memory: str, offset: int) -> Deferred[ChunksWritten]:
+        """Store the batch of this position from shared memory.  It is neither forwarded nor committed.  Fails with
+        DFSError, and never fires if the server ends first.  It fires in the chunk server's turn of the reactor."""

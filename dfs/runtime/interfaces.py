@@ -73,6 +73,8 @@ class Runtime:
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
     :ivar neighbours: the Raft members that run in this process, by cluster id and name.  Each tells the leader that it
         follows, and the term.
+    :ivar chunk_servers: those that run in this process, by cluster id and name, each as a
+        :class:`dfs.protocol.interfaces.INeighbour`.
     """
 
     reactor: Any
@@ -86,3 +88,4 @@ class Runtime:
     cores: int = 2
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
     neighbours: Neighbours = Factory(dict)
+    chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)

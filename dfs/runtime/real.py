@@ -27,6 +27,7 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 # Of this process:
 _BUDGET = Budget(CODING_MEMORY)
 _NEIGHBOURS: Neighbours = {}
+_CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 
 
 def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
@@ -48,6 +49,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         cores=os.cpu_count() or 1,
         budget=_BUDGET,
         neighbours=_NEIGHBOURS,
+        chunk_servers=_CHUNK_SERVERS,
     )
 
 

@@ -18,6 +18,7 @@ from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import KEY, DiskKeys, WrongKey
+from dfs.protocol.messages import SealedKey
 
 Entropy = Callable[[int], bytes]
 
@@ -29,6 +30,11 @@ def is_encrypted(disk: IDisk, root: str) -> bool | None:
 
 def _purpose(identity: FolderIdentity) -> bytes:
     return b"folder key" + identity.cluster + identity.incarnation
+
+
+def sealed_key(identity: FolderIdentity) -> SealedKey | None:
+    """For a reader on this machine that has the disk key.  None for a folder that is not encrypted."""
+    return SealedKey(_purpose(identity), identity.sealed_key) if identity.sealed_key else None
 
 
 def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> bytes:

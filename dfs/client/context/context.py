@@ -12,10 +12,12 @@ from twisted.internet.defer import Deferred, DeferredList
 from dfs.client.concurrency import ByteSemaphore, after, at_most, cancellable
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.corruption_reports import Reports
+from dfs.client.context.local_files import LocalFiles
 from dfs.client.context.login import LoginSearch
 from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session, is_dated
+from dfs.client.context.shared_memory import SharedMemories
 from dfs.client.destination import Destination
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -139,6 +141,7 @@ class Context:
     ``idle_timeout``: seconds without progress after which one transfer is given up and another replica tried.
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
     ``short_circuit``: reads from files of chunk servers on this machine, where that can be.
+    ``local_files``, ``shared_memory``: the short ways to the chunk servers in the process of a leader on this machine.
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
     ``shunned``: by chunk server, until when its shards are asked for last.
     ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.
@@ -168,6 +171,8 @@ class Context:
     shunned: dict[str, float] = field(factory=dict)
     decoding_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(DECODING_MEMORY))
     long_streams: Semaphore = field(factory=lambda: Semaphore(LONG_STREAMS))
+    local_files: LocalFiles | None = None
+    shared_memory: SharedMemories | None = None
     coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)

@@ -29,6 +29,7 @@ class BatchPlacement:
     chunk_size: int
     replication: int
     scheme: Scheme | None = None  # if the targets are for shards
+    takes_shared: bool = False  # see UploadsGranted
 
 
 @record

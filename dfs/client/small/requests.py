@@ -23,8 +23,9 @@ from dfs.client.context.patience import Patience
 from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
 from dfs.client.small.batch import BatchPlacement, BegunUpload, as_many, put_batch
-from dfs.client.small.coalesce import Coalescer
+from dfs.client.small.coalesce import WAITING, Coalescer
 from dfs.client.small.shards import CodedPut, put_shards
+from dfs.client.small.shared import SharedPut, put_shared
 from dfs.codec.record import record
 from dfs.protocol import errors
 from dfs.protocol.blocks import cut_blocks
@@ -83,6 +84,9 @@ ASKED_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""
 
 PUTS_AT_ONCE = 8
+CODED_AT_ONCE = WAITING
+"""Batches of shards do not queue, because each that names a hanging disk would hold up those behind it for seconds.
+The memory for uploads bounds them."""
 GETS_AT_ONCE = 8  # for each server
 RANKED_FOR = 0.25  # seconds
 
@@ -149,11 +153,15 @@ class SharedRequests:
         )  # fmt: skip
         self._shard_puts: Coalescer[CodedPut, CommitShards | Refusal] = Coalescer(
             reactor, partial(put_shards, context), lambda part: part.begun.placement, lambda part: part.whole.length,
-            MAX_TOGETHER, MAX_MEDIUM, PUTS_AT_ONCE,
+            MAX_TOGETHER, MAX_MEDIUM, CODED_AT_ONCE,
         )  # fmt: skip
         self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
             reactor, self._send_finishes, lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
         )
+        self._shared_puts: Coalescer[SharedPut, FinishOutcome | None] = Coalescer(
+            reactor, partial(put_shared, context), lambda part: part.begun.placement, _shared_bytes, MAX_TOGETHER,
+            ASKED_BYTES, CODED_AT_ONCE,
+        )  # fmt: skip
         self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
             reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
         )
@@ -198,9 +206,17 @@ class SharedRequests:
             if isinstance(commit := await self._shard_puts.add(file), Refusal):
                 raise error_of(commit)
             outcome = await self._finishes.add(CodedUpload(name, commit))
-        if outcome not in (FinishOutcome.FINISHED, FinishOutcome.COMMITTED):
-            raise StaleGeneration("the shards were not accepted, because the leader, a disk or the folder has changed")
-        return outcome is FinishOutcome.FINISHED
+        return _has_name(outcome)
+
+    async def put_shared(self, file: SharedPut) -> bool | None:
+        """The same from shared memory.  None if the file has to go over sockets, under the same id."""
+        self._under_way += 1
+        try:
+            outcome = await self._shared_puts.add(file)
+        finally:
+            self._under_way -= 1
+            self._reserves.look()
+        return None if outcome is None else _has_name(outcome)
 
     @contextmanager
     def under_way(self) -> Iterator[None]:
@@ -405,6 +421,13 @@ class BatchSink:
             self.whole.errback(error)
 
 
+def _has_name(outcome: FinishOutcome) -> bool:
+    """Raises StaleGeneration unless the chunk is committed."""
+    if outcome not in (FinishOutcome.FINISHED, FinishOutcome.COMMITTED):
+        raise StaleGeneration("the bytes were not accepted, because the leader, a disk or the folder has changed")
+    return outcome is FinishOutcome.FINISHED
+
+
 def _refused(refusal: Refusal | None) -> Refusal:
     """Why there is nothing else in an outcome."""
     if refusal is None:
@@ -431,8 +454,9 @@ def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[Begun
     if answer.scheme not in (None, parts[0].scheme):
         raise InternalError(f"metadata granted shards of {answer.scheme}, which were not offered")
     placement = BatchPlacement(
-        answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]), answer.scheme
-    )
+        answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]), answer.scheme,
+        answer.takes_shared,
+    )  # fmt: skip
     granted = [outcome.granted for outcome in as_many(answer.outcomes, parts)]
     return [
         BegunUpload(each.file_id, each.generation, each.mac, placement, each.note) if each else None for each in granted
@@ -445,6 +469,11 @@ def _upload_bytes(part: SmallUpload) -> int:
 
 def _coded_bytes(part: CodedUpload) -> int:
     return 80 * (1 + len(part.commit.receipts)) + 4 * len(part.name)
+
+
+def _shared_bytes(part: SharedPut) -> int:
+    """Its bytes in the request, or its share of the bytes of one batch."""
+    return max(64 + 56 * len(part.pieces) + 4 * len(part.name), -(-part.whole.length * ASKED_BYTES // MAX_MEDIUM))
 
 
 def _name_bytes(part: GetFile) -> int:

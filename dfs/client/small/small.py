@@ -11,6 +11,7 @@ In a coded folder a medium file is sent as shards, and its writer commits them (
 from __future__ import annotations
 
 import hashlib
+from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -21,18 +22,20 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.client.concurrency import gather
+from dfs.client.context import Context
 from dfs.client.download.shards import SHUNNED, is_sound, shard_of
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.batch import BatchPlacement, BegunUpload
 from dfs.client.small.requests import BatchedPut, SharedRequests, SmallUpload
 from dfs.client.small.shards import CodedPut
+from dfs.client.small.shared import SharedPut
 from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
 from dfs.client.upload.sources import READ, BufferedBody, ChunkBody, ISource
 from dfs.client.upload.store_chunk import FINAL
 from dfs.client.upload.stripe import Shard, code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import Upload, show_digest, upload_stream
-from dfs.protocol.blocks import piece_crcs
+from dfs.protocol.blocks import cut_blocks, piece_crcs
 from dfs.protocol.errors import DFSError, FileExists, InternalError, UnknownRequest, UploadGone
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
@@ -220,6 +223,11 @@ class SmallWriter:
     async def _put(self, begun: BegunUpload) -> bool:
         """One try in a batch; whether the file has its name."""
         content, label = self._content, begun.note + self._name
+        if self._may_share(begun):
+            copy = Shard(deque(cut_blocks(memoryview(content), 0)), len(content), self._sha256, None)
+            if (has_name := await self._put_shared(begun, [copy])) is not None:
+                self.degraded = len(begun.placement.targets) < begun.placement.replication
+                return has_name
         crcs = piece_crcs(memoryview(content))
         chunk = SmallChunk(
             begun.file_id, begun.generation, len(content), crcs[0], self._sha256, begun.mac, label, crcs[1:]
@@ -231,9 +239,22 @@ class SmallWriter:
 
     async def _put_shards(self, begun: BegunUpload, shards: list[Shard]) -> bool:
         """The same for a coded file."""
+        if self._may_share(begun) and (has_name := await self._put_shared(begun, shards)) is not None:
+            return has_name
         whole = WholeChunk(len(self._content), self._sha256)
         has_name = await self._requests.put_coded(self._name, CodedPut(begun, begun.note + self._name, whole, shards))
         self._meter.advance(whole.length)
+        return has_name
+
+    def _may_share(self, begun: BegunUpload) -> bool:
+        memory = self._context.shared_memory
+        return begun.placement.takes_shared and memory is not None and memory.is_usable
+
+    async def _put_shared(self, begun: BegunUpload, pieces: list[Shard]) -> bool | None:
+        """The same from shared memory.  None if it has to go over sockets."""
+        whole = WholeChunk(len(self._content), self._sha256)
+        if (has_name := await self._requests.put_shared(SharedPut(begun, self._name, whole, pieces))) is not None:
+            self._meter.advance(whole.length)
         return has_name
 
     async def _commit(self, begun: BegunUpload) -> None:
@@ -246,6 +267,16 @@ async def open_small(requests: SharedRequests, file: GetFile) -> OpenedFile:
     if requests.context.any_member is None:
         return await requests.open(file)
     return OpenedFile(await requests.context.read(file, FileInfo), None)
+
+
+async def read_local(context: Context, info: FileInfo, chunk: ChunkInfo) -> list[bytes] | None:
+    """The verified pieces of a file of one chunk, if they can be read from the files of this machine.  The last may be
+    padded."""
+    if not chunk.places or context.local_files is None or file_digest(chunk.sha256) != info.digest:
+        return None
+    stripe = chunk.stripe
+    pieces = [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)] if stripe else [chunk]
+    return await context.local_files.read(chunk.places, pieces)
 
 
 async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) -> bytes | None:

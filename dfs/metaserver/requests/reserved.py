@@ -5,7 +5,7 @@ Copies are committed by their primary.  Shards are committed by their writer, wi
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
@@ -15,6 +15,7 @@ from dfs.metaserver.apply.chunks.stripes import coded_policy
 from dfs.metaserver.apply.files.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.reserved_ids import Granted
 from dfs.metaserver.requests import full_disks
 from dfs.metaserver.requests.uploads import check_receipts, check_replication
 from dfs.metaserver.services import Services
@@ -65,11 +66,11 @@ class ReservedRequests:
         finally:
             if not ids:
                 reservation.answered(())
-        shape = request.chunk_size, request.replication, quorum, nodes
+        shape, scheme = (request.chunk_size, request.replication, quorum, nodes), request.scheme if stripe else None
         for at, (file_id, generation) in zip(fitting, ids, strict=False):
-            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]))
+            told = Granted((peer.user, peer.incarnation), generation, targets, scheme)
+            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]), told)
             outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
-        scheme = request.scheme if stripe else None
         granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes), scheme)
         return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
 
@@ -103,7 +104,7 @@ class ReservedRequests:
         """If this leader has not granted the id, inventories find what was written under it."""
         leader = self._leading()
         command: commands.Command = request
-        if reserved := _granted_for(leader, request.file_id, request.name):
+        if reserved := granted_for(leader, request.file_id, request.name):
             abandon = commands.AbandonReserved(request.file_id, reserved.nodes)
             command = abandon if leader.feature_level.allows(abandon) else request
         leader.reserved_ids.forget(request.file_id)
@@ -128,8 +129,14 @@ class ReservedRequests:
         for upload in request.uploads:
             check_receipts(self._services.keys, upload.commit)
             chunk = upload.commit.chunk
-            files.append(commands.CodedFile(_granted_for(leader, chunk.file_id, upload.name), chunk))
-        command = commands.CreateCodedFiles(request.operation, self._services.wall_ms(), tuple(files))
+            files.append(commands.CodedFile(granted_for(leader, chunk.file_id, upload.name), chunk))
+        return await self.create_coded(leader, request.operation, files)
+
+    async def create_coded(
+        self, leader: Leader, operation: m.Operation, files: Sequence[commands.CodedFile]
+    ) -> UploadsFinished:
+        """Commit files whose shards are known to be durable."""
+        command = commands.CreateCodedFiles(operation, self._services.wall_ms(), tuple(files))
         finished = await self._database.propose(command, UploadsFinished)
         for file, outcome in zip(files, finished.outcomes, strict=False):
             if outcome is not FinishOutcome.STALE:  # else its abort will need the nodes
@@ -139,7 +146,7 @@ class ReservedRequests:
         return finished
 
 
-def _granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:
+def granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:
     """The upload that waits under this id.  Raises BadRequest if it has another name, because the rights were checked
     for the name in the request."""
     reserved = next(iter(leader.reserved_ids.pending([file_id])), None)

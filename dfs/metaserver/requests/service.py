@@ -37,6 +37,7 @@ from dfs.metaserver.requests.members import MemberRequests
 from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.mirrors import MirrorRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
+from dfs.metaserver.requests.neighbours import NeighbourRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.policies import PolicyRequests, without_shards
@@ -49,6 +50,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NoSpace, NotReady, UnknownRequest
 from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
+from dfs.protocol.limits import NEIGHBOUR_LEVEL
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.redundancy import SHARDS_LEVEL
@@ -74,12 +76,16 @@ class MetaService:
         self.keys = KeyRequests(services, rings, self.leading)
         self._grants = SessionGrants(services, services.clock.now_ms)
         self._space = SpaceRequests(self.leading)
+        reserved = ReservedRequests(services, self.leading)
+        self._neighbours = NeighbourRequests(services, self.leading, reserved)
         self._handlers = handlers_of(
             self,
             self.status,
             self.keys,
             self.metrics,
             self._space,
+            self._neighbours,
+            reserved,
             ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
             AtRestRequests(services, self.leading),
             BackupRequests(services, self.leading),
@@ -98,7 +104,6 @@ class MetaService:
             PolicyRequests(services, self.leading),
             SafetyRequests(services, self.leading),
             UploadRequests(services, self.leading),
-            ReservedRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )
 
@@ -165,16 +170,19 @@ class MetaService:
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
         peer = connection.peer
         if peer.trusted:
-            return Deferred.fromCoroutine(self._answer(peer, request, ADMIN))
-        return Deferred.fromCoroutine(self.guard.serve(peer, request, partial(self._answer, peer)))
+            return Deferred.fromCoroutine(self._answer(connection, request, ADMIN))
+        return Deferred.fromCoroutine(self.guard.serve(peer, request, partial(self._answer, connection)))
 
-    async def _answer(self, peer: PeerInfo, request: object, user: m.User) -> object:
+    async def _answer(self, connection: IConnection, request: object, user: m.User) -> object:
+        peer = connection.peer
         try:
             answer = await self._dispatch(peer, request, user)
             if isinstance(answer, m.UploadsGranted):
                 answer = await self._space.batch_with_advice(answer, user, peer.level)
             if peer.level < SHARDS_LEVEL:
                 answer = without_shards(answer)
+            elif peer.level >= NEIGHBOUR_LEVEL and connection.is_local:
+                answer = self._neighbours.offer(request, answer)
             return await self._grants.add(peer, user, request, answer)
         except NoSpace as error:
             raise await self._space.with_advice(error, user) from None

@@ -14,9 +14,17 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, MEDIUM_LEVEL, SHARD_BATCH_LEVEL, Hint, Sentence
+from dfs.protocol.limits import (
+    MAX_MEDIUM,
+    MAX_TOGETHER,
+    MEDIUM_LEVEL,
+    NEIGHBOUR_LEVEL,
+    SHARD_BATCH_LEVEL,
+    Hint,
+    Sentence,
+)
 from dfs.protocol.messages.chunks import ChunkCommit, CommitShards, DurableReplicas
 from dfs.protocol.messages.files import ChunkInfo, FileInfo, GetFile, Operation
 from dfs.protocol.redundancy import Scheme
@@ -24,6 +32,7 @@ from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
     PIECE,
+    FastHashes,
     FileId,
     Generation,
     Name,
@@ -115,7 +124,7 @@ class UploadOutcome:
 @record
 class UploadsGranted:
     """One outcome a part, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the grants to put
-    expire at ``expires_ms``."""
+    expire at ``expires_ms``.  ``takes_shared``: the writer may try a PutShared."""
 
     lease_ms: U32
     targets: Targets
@@ -123,6 +132,7 @@ class UploadsGranted:
     expires_ms: U64
     outcomes: Annotated[tuple[UploadOutcome, ...], AtMost(MAX_TOGETHER)]
     scheme: Annotated[Scheme | None, Since(SHARD_BATCH_LEVEL)] = None
+    takes_shared: Annotated[bool, Since(NEIGHBOUR_LEVEL)] = False
 
 
 @record
@@ -326,6 +336,37 @@ class FinishCodedUploads:
 
     operation: Operation
     uploads: Annotated[tuple[CodedUpload, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
+class SharedPiece:
+    """The checksums of a copy or a shard in shared memory."""
+
+    sha256: Sha256
+    crcs: Annotated[tuple[U32, ...], AtMost(MAX_MEDIUM // PIECE)]
+
+
+@record
+class SharedUpload:
+    """The file to which ReserveUploads granted this id.  ``pieces`` has one for all copies, or one for each shard."""
+
+    name: Name
+    file_id: FileId
+    sha256: Sha256
+    pieces: Annotated[tuple[SharedPiece, ...], AtMost(MAX_REPLICATION)]
+    fast_hashes: FastHashes = ()
+
+
+@record
+class PutShared:
+    """Store and commit files that have the same targets, all of them in the leader's process.  The shared memory
+    at ``memory`` has the first piece of each file, then the second of each, and so on.  An id can be named only once.
+
+    An answer without outcomes means that nothing was committed, and that the writer may send the files over sockets."""
+
+    operation: Operation
+    memory: Annotated[str, Text(128)]
+    uploads: Annotated[tuple[SharedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
 class FinishOutcome(enum.IntEnum):

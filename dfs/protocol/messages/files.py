@@ -9,9 +9,18 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since, Text
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_DELIMITER, MAX_NODES, MAX_PAGE, MAX_PLACEMENTS, Token
+from dfs.protocol.limits import (
+    MAX_CHUNK_SERVERS,
+    MAX_DELIMITER,
+    MAX_NODES,
+    MAX_PAGE,
+    MAX_PATH,
+    MAX_PLACEMENTS,
+    NEIGHBOUR_LEVEL,
+    Token,
+)
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     FAST_HASH_LEVEL,
@@ -282,9 +291,28 @@ class Stripe:
 
 
 @record
+class SealedKey:
+    """The key of an encrypted data folder.  Only the disk key opens it (dfs.disk.keys)."""
+
+    purpose: Annotated[bytes, Blob(64)]
+    sealed: Annotated[bytes, Blob(128)]
+
+
+@record
+class ReplicaPlace:
+    """Where the bytes of a copy or a shard begin in a file of its chunk server.  They may move at any time."""
+
+    node: NodeName
+    path: Annotated[str, Text(MAX_PATH)]
+    offset: U32
+    key: SealedKey | None
+
+
+@record
 class ChunkInfo:
     """A chunk and where it is stored: as ``replicas``, which are whole copies, or as a ``stripe`` of shards.
-    ``fast_hashes`` are those of its data shards, if they are known.  A shard that is taken as a chunk has its own."""
+    ``fast_hashes`` are those of its data shards, if they are known.  A shard that is taken as a chunk has its own.
+    Only a client on the leader's machine is told ``places``: that of one copy, or those of all data shards."""
 
     index: U32
     chunk_id: Bytes32
@@ -295,6 +323,7 @@ class ChunkInfo:
     grant: Readable = None
     stripe: Annotated[Stripe | None, Since(5)] = None
     fast_hashes: FastHashes = ()
+    places: Annotated[tuple[ReplicaPlace, ...], AtMost(MAX_REPLICATION), Since(NEIGHBOUR_LEVEL)] = ()
 
     @property
     def fast_hash(self) -> bytes | None:

@@ -113,6 +113,7 @@ REQUESTS: dict[int, Entry] = {
     0x77: _client(
         m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
     ),
+    0x7E: _client(m.PutShared, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])),
     0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
     0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),

@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
 from dfs.client.admin.keys import KeyState, Rotation
-from dfs.client.api import Client, ClientOptions, connect
+from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
@@ -40,6 +40,7 @@ from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_t
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
 from dfs.simulation.world.host import SimulatedHost, World
+from dfs.simulation.world.machine import SimulatedMachine
 
 T = TypeVar("T")
 
@@ -62,6 +63,7 @@ class ClusterSettings:
     :ivar convert_above: the members convert their tables a few times once they have more records; 0 for never.
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
+    :ivar short_ways: the servers count as one process, and the clients as programs on its machine.
     """
 
     meta_nodes: int = 3
@@ -96,6 +98,7 @@ class ClusterSettings:
     convert_above: int = 0
     scrubs_tables: bool = True
     capacity: int = 1 << 40
+    short_ways: bool = False
 
 
 class HostDown(Exception):
@@ -123,6 +126,7 @@ class ClusterClient:
         )
         host, cluster = self.host, self.cluster
         client = connect(cluster.meta_addresses, None, runtime=host.runtime, disk=host.disk, options=options)
+        use_disk_keys(client, DISK_KEYS)
         context, watcher = client._context, (cluster.metadata_history, host.name, cluster.world.clock.seconds)
         caller: Any = RecordedCaller(context.caller, *watcher)
         reads: Any = context.any_member and RecordedReads(context.any_member, *watcher)
@@ -213,6 +217,7 @@ class SimulatedCluster:
     :ivar versions: of the protocol that a server speaks from its next start on, by name; see Identity.
     :ivar packs: whether a chunk server packs small replicas from its next start on, by name; see ClusterSettings.
     :ivar encrypts: the same for whether it is given the disk key.
+    :ivar machine: it has all hosts with ClusterSettings.short_ways, and otherwise none.
     :ivar metadata_history: every request of a client about names, with its answer.
     """
 
@@ -230,6 +235,7 @@ class SimulatedCluster:
         self.encrypts: dict[str, bool] = {}
         self._addresses: dict[str, tuple[str, int]] = {}
         self.metadata_history = MetadataHistory()
+        self.machine = SimulatedMachine()
         hosts = [self._server(f"{site}meta-{n + 1}", key) for n in range(self.settings.meta_nodes)]
         self.peers = {host.name: f"{host.ip}:{PORT}" for host in hosts}
         self.joined: dict[str, str] = {}
@@ -255,8 +261,17 @@ class SimulatedCluster:
         """Every server by name."""
         return {**self.meta, **self.chunks}
 
-    def _server(self, name: str, key: bytes) -> SimulatedHost:
+    def _host(self, name: str) -> SimulatedHost:
         host = self.world.host(name)
+        if self.settings.short_ways:
+            self.machine.add(host)
+        return host
+
+    def _with_neighbours(self, runtime: Runtime) -> Runtime:
+        return evolve(runtime, chunk_servers=self.machine.chunk_servers)
+
+    def _server(self, name: str, key: bytes) -> SimulatedHost:
+        host = self._host(name)
         host.disk.capacity = self.settings.capacity
         host.disk.make_folders("/etc")
         write_key_file(host.disk, KEY_FILE, key)
@@ -359,7 +374,7 @@ class SimulatedCluster:
             )
             if settings.convert_above:
                 config = growing(config, settings.convert_above)
-            server = MetaServer(change(config), runtime, disk, on_fatal)
+            server = MetaServer(change(config), self._with_neighbours(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server
 
@@ -389,7 +404,7 @@ class SimulatedCluster:
                 probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
-            server = ChunkServer(config, runtime, disk, on_fatal)
+            server = ChunkServer(config, self._with_neighbours(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server
 
@@ -404,7 +419,7 @@ class SimulatedCluster:
 
     def client(self, any_member: bool = False) -> ClusterClient:
         """A new client machine; ``any_member``: see ClientOptions."""
-        host = self.world.host(f"{self._site}client-{len(self.clients) + 1}")
+        host = self._host(f"{self._site}client-{len(self.clients) + 1}")
         client = ClusterClient(self, host, any_member)
         self.clients.append(client)
         return client

@@ -26,7 +26,7 @@ from zope.interface import implementer
 
 from dfs.disk.direct import PageWriter
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, Space
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IMachine, Space
 from dfs.disk.real import PAGE
 from dfs.simulation.world.folders import Folder, Tree, split
 from dfs.simulation.world.inode import SECTOR, Inode
@@ -204,6 +204,7 @@ class SimulatedDisk:
     :ivar tree: the names, for the simulator's own eyes (:mod:`dfs.simulation.cluster.disk_view`).
     :ivar operations: how many operations there were.
     :ivar boot: how many crashes there were; open files of an earlier one are useless.
+    :ivar machine: what it shares with other hosts (:mod:`dfs.simulation.world.machine`), if anything.
     """
 
     def __init__(
@@ -228,6 +229,10 @@ class SimulatedDisk:
         self._used = 0
         self._inodes = 0
         self._dirty: WeakKeyDictionary[Inode, None] = WeakKeyDictionary()
+        self.machine: object = None
+
+    def __conform__(self, interface: object) -> object:
+        return self.machine if interface is IMachine else None
 
     # What tests and the simulator do to it.
 

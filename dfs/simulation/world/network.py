@@ -89,6 +89,7 @@ class SimulatedNetwork:
     :ivar keep_alive: seconds until an idle end with SO_KEEPALIVE notices that its peer is not there.
     :ivar refusing: (ip, port) pairs that refuse connections though somebody listens.
     :ivar forwarded: where connections to an address really go.  So several hosts can share the IP of one machine.
+    :ivar loopback: IPs whose connections to each other are accepted as if they came from a loopback address.
     """
 
     def __init__(
@@ -106,6 +107,7 @@ class SimulatedNetwork:
         self.keep_alive = 60.0
         self.refusing: set[Endpoint] = set()
         self.forwarded: dict[Endpoint, Endpoint] = {}
+        self.loopback: set[str] = set()
         self._powered: set[str] = set()
         self._listeners: dict[Endpoint, Listener] = {}
         self._sockets: dict[SimulatedSocket, None] = {}  # a dict for its order: sets differ from run to run

@@ -108,12 +108,14 @@ class SimulatedPort:
         self._reactor.when_let_go(self._accept, end)
 
     def _accept(self, end: SimulatedSocket) -> None:
-        protocol = self._factory.buildProtocol(IPv4Address("TCP", *end.remote))
+        (ip, port), loopback = end.remote, self._reactor.network.loopback
+        peer = ("127" + ip[ip.index(".") :], port) if ip in loopback and self._reactor.ip in loopback else end.remote
+        protocol = self._factory.buildProtocol(IPv4Address("TCP", *peer))
         if protocol is None:
             end.close()
             return
         self._sessions += 1
-        transport = Server(end, protocol, end.remote, self, self._sessions, self._reactor)  # type: ignore[arg-type]
+        transport = Server(end, protocol, peer, self, self._sessions, self._reactor)  # type: ignore[arg-type]
         end.selectable = transport
         protocol.makeConnection(transport)
         self._reactor.poke(end)

@@ -1,0 +1,126 @@
+"""Reads a file of one chunk from the places that the leader on this machine has told (doc/adr/neighbours.md).
+
+A place is only a hint.  The bytes are compared with their committed hash, and after any mismatch, error or delay the
+chunk is read from its servers, which find out whether it has moved or is damaged.
+
+Each disk has a thread of its own, so one that hangs holds up no other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import closing
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.logger import Logger
+
+from dfs.disk.encrypted import EncryptedDisk
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk, IMachine
+from dfs.disk.keys import DiskKeys, WrongKey
+from dfs.protocol.digests import matches
+from dfs.protocol.messages import ChunkInfo, ReplicaPlace, SealedKey
+from dfs.runtime.interfaces import ILane, Runtime
+
+_log = Logger()
+
+QUEUED = 32  # reads that wait for one disk; its server takes the others, with several threads
+HELD_OFF = 60.0  # seconds for which a disk is left to its server after an error or a delay
+
+
+class LocalFiles:
+    """:param patience: seconds for which a disk is waited for.
+    :ivar disk_keys: without them an encrypted disk is left to its server.
+    """
+
+    def __init__(self, runtime: Runtime, machine: IMachine, patience: float) -> None:
+        self.disk_keys: DiskKeys | None = None
+        self._runtime, self._machine, self._patience = runtime, machine, patience
+        self._lanes: dict[str, ILane] = {}
+        self._disks: dict[str, tuple[SealedKey | None, IDisk]] = {}
+        self._held_off: dict[str, float] = {}  # until when
+        self._is_closed = False
+
+    async def read(self, places: Sequence[ReplicaPlace], pieces: Sequence[ChunkInfo]) -> list[bytes] | None:
+        """The verified bytes of each piece, which is a copy or a shard.  None if they are to be read otherwise."""
+        reactor, disks = self._runtime.reactor, [self._disk(place) for place in places]
+        if None in disks or len(places) != len(pieces):
+            return None
+        reads = [self._lane(each[1].node).run(_read, *each) for each in zip(disks, places, pieces, strict=True)]
+        outcomes: list[bytes | DiskError | None] = []
+        ended: Deferred[None] = Deferred()
+        late = reactor.callLater(self._patience, ended.callback, None)
+
+        def end(found: list[bytes | DiskError | None]) -> None:
+            outcomes.extend(found)
+            if late.active():
+                late.cancel()
+                ended.callback(None)
+
+        gatherResults(reads, consumeErrors=True).addCallbacks(end, _failed)  # type: ignore[unused-awaitable]
+        try:
+            await ended
+        finally:
+            if late.active():
+                late.cancel()
+        contents = [each for each in outcomes if isinstance(each, bytes)]
+        if len(contents) == len(places):
+            return contents
+        for at, place in enumerate(places):
+            if isinstance(outcomes[at], DiskError) if outcomes else not reads[at].called:
+                self._hold_off(place.node, outcomes[at] if outcomes else "it is slow")
+        return None
+
+    def _disk(self, place: ReplicaPlace) -> IDisk | None:
+        """The file system through which this place can be read now."""
+        node = place.node
+        if self._is_closed or self._held_off.get(node, 0.0) > self._runtime.reactor.seconds():
+            return None
+        if node in self._lanes and self._lanes[node].depth >= QUEUED:
+            return None
+        if node not in self._disks or self._disks[node][0] != place.key:
+            try:
+                self._disks[node] = place.key, self._unlocked(self._machine.disk_of(node), place.key)
+            except WrongKey as error:
+                self._hold_off(node, error)
+                return None
+        return self._disks[node][1]
+
+    def _unlocked(self, disk: IDisk, key: SealedKey | None) -> IDisk:
+        if key is None:
+            return disk
+        if self.disk_keys is None:
+            raise WrongKey("it is encrypted")
+        unlocked: IDisk = EncryptedDisk(disk, self.disk_keys.unseal(key.purpose, key.sealed), self._runtime.entropy)
+        return unlocked
+
+    def _lane(self, node: str) -> ILane:
+        if node not in self._lanes:
+            self._lanes[node] = self._runtime.threads.lane(f"read {node}")
+        return self._lanes[node]
+
+    def _hold_off(self, node: str, reason: object) -> None:
+        _log.debug("{node} is read over its socket for a minute: {reason}", node=node, reason=reason)
+        self._held_off[node] = self._runtime.reactor.seconds() + HELD_OFF
+
+    def close(self) -> None:
+        self._is_closed = True
+        for lane in self._lanes.values():
+            lane.stop()  # type: ignore[unused-awaitable]  # its disk may hang
+
+
+def _failed(failure: object) -> None:
+    """A defect.  The reader goes on when its patience is over."""
+    _log.failure("reading a file of this machine failed", failure)  # type: ignore[arg-type]
+
+
+def _read(disk: IDisk, place: ReplicaPlace, piece: ChunkInfo) -> bytes | DiskError | None:
+    """On the disk's thread.  None if other bytes lie there, or none."""
+    try:
+        with closing(disk.open(place.path, writable=False)) as file:
+            content = file.pread(piece.length, place.offset)
+    except NotFound:
+        return None
+    except DiskError as error:
+        return error
+    return content if matches(content, piece.sha256, piece.fast_hash) else None

@@ -1,0 +1,94 @@
+"""Hosts that are the processes of one machine: they share memory, and can read each other's files."""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any
+
+from zope.interface import implementer
+
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IMachine, ISharedMemory
+from dfs.simulation.world.disk import SimulatedCrash
+from dfs.simulation.world.host import SimulatedHost
+
+
+@implementer(ISharedMemory)
+class SimulatedMemory:
+    def __init__(self, machine: SimulatedMachine, address: str) -> None:
+        self.address, self.content = address, bytearray()
+        self._machine = machine
+
+    def write(self, pieces: Sequence[memoryview]) -> None:
+        joined = b"".join(pieces)
+        self.content[: len(joined)] = joined
+
+    def close(self) -> None:
+        self._machine.memories.pop(self.address, None)
+
+
+class ForeignFile:
+    """A file of another host, for reading.  It is opened for each read, because that host may go down in between."""
+
+    def __init__(self, host: SimulatedHost, path: str) -> None:
+        self.path, self._host = path, host
+
+    def pread(self, length: int, offset: int) -> bytes:
+        try:
+            with closing(self._host.disk.open(self.path, writable=False)) as file:
+                return file.pread(length, offset)
+        except SimulatedCrash:  # it was planned for that host, and not for the reader's
+            self._host.power_cut()
+            raise DiskError(self.path, "the disk has lost power", errno.EIO) from None
+
+    def close(self) -> None:
+        """Nothing is open."""
+
+
+class ForeignDisk:
+    """As much of another host's disk as a reader needs."""
+
+    def __init__(self, machine: SimulatedMachine, host: SimulatedHost) -> None:
+        self._machine, self._host = machine, host
+
+    def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> ForeignFile:
+        assert not (create or exclusive or writable), "only its server changes a data folder"
+        self._machine.opened += 1
+        return ForeignFile(self._host, path)
+
+
+@implementer(IMachine)
+class SimulatedMachine:
+    """Its hosts still fail one by one, and their links can be cut.
+
+    :ivar chunk_servers: for the runtimes of the servers, which are then in one process.
+    :ivar memories: those that are shared now, by address.
+    :ivar opened, copied: how often a file was opened by another host, and how often shared memory was read.
+    """
+
+    def __init__(self) -> None:
+        self.chunk_servers: dict[tuple[bytes, str], Any] = {}
+        self.memories: dict[str, SimulatedMemory] = {}
+        self.opened = self.copied = self._shared = 0
+        self._hosts: dict[str, SimulatedHost] = {}
+
+    def add(self, host: SimulatedHost) -> None:
+        self._hosts[host.name] = host
+        host.disk.machine = self
+        host.world.network.loopback.add(host.ip)
+
+    def share_memory(self) -> SimulatedMemory:
+        self._shared += 1
+        memory = self.memories[f"memory {self._shared}"] = SimulatedMemory(self, f"memory {self._shared}")
+        return memory
+
+    def read_memory(self, address: str, length: int, offset: int) -> bytes:
+        if address not in self.memories or len(self.memories[address].content) < offset + length:
+            raise NotFound("shared memory", "it is gone", errno.ENOENT)
+        self.copied += 1
+        return bytes(self.memories[address].content[offset : offset + length])
+
+    def disk_of(self, server: str) -> Any:
+        return ForeignDisk(self, self._hosts[server])
