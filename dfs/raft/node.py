@@ -199,12 +199,14 @@ class RaftNode:
         except CodecError as error:
             _log.warn("a malformed message from {member} was ignored: {error}", member=member, error=error)
             return
+        running.refusing.discard(member)
         running.input(running.core.step, member, message)
 
     def member_refused(self, member: str) -> None:
         """The transport's connection to ``member`` was refused or reset: a follower whose leader this is may
         pre-campaign at once."""
         if self._running is not None:
+            self._running.refusing.add(member)
             self._running.input(self._running.core.member_refused, member)
 
     def propose(self, payload: bytes) -> Deferred[bytes]:

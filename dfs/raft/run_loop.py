@@ -82,6 +82,7 @@ class RunLoop:
         self._reached: dict[str, str] | None = None
         self.stopping = False
         self.serving = self._turn_asked = self._disk_slow = self._held = False
+        self.refusing: set[str] = set()  # members whose connection was refused or reset since their last message
         self._led_term: int | None = None
         self._replies: list[tuple[str, SnapshotReply]] = []
         self._quiet = 1
@@ -330,10 +331,10 @@ class RunLoop:
 
     def _others_may_have_room(self) -> bool:
         """Whether a quorum of the other voters has committed without this leader, or still could.  One that answers
-        without taking the leader's entries is full too."""
+        without taking the leader's entries is full too, and one that refuses connections does not run."""
         core, voters = self.core, set(self.core.configuration.voters) - {self._config.node}
         full = {member for member, match, is_alive, _ in core.progress() if is_alive and match < core.last_index}
-        return core.commit_index > core.kept_commit or len(voters - full) >= core.configuration.quorum
+        return core.commit_index > core.kept_commit or len(voters - full - self.refusing) >= core.configuration.quorum
 
     def _rest(self) -> None:
         """Until the core has to do something by itself, or hears something."""

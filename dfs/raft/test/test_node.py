@@ -372,6 +372,22 @@ class DiskTests(SynchronousTestCase):
         self.assertIsNot(cluster.leader(), leader)
         cluster.propose(b"two")
 
+    def test_full_leader_beside_a_dead_member(self) -> None:
+        """R32: a full leader goes on serving reads if a member does not run, because nobody else could be elected."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        leader = cluster.leader()
+        dead = next(name for name in cluster.members if name != leader.name)
+        cluster.cut |= {pair for name in cluster.members for pair in ((name, dead), (dead, name))}
+        cluster.world.run(3.0)
+        node_of(leader).member_refused(dead)
+        leader.host.disk.capacity = leader.host.disk.used
+        outcome(node_of(leader).propose(b"x" * 40_000))
+        cluster.world.run(20.0)
+        read = outcome(node_of(leader).read_index())
+        cluster.world.run(3.0)
+        self.assertEqual([type(each) for each in read], [int])
+
     def test_full_follower_is_bounded(self) -> None:
         """R32: the answers that wait for a full disk do not pile up, and the member catches up when there is room."""
         cluster = Cluster()
