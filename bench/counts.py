@@ -4,7 +4,7 @@
 
 Seconds move with the neighbours, the host and the weather, so a test of them is a trap.  Counts do not: the
 whole cluster, the code that users run, lives in the simulator under fixed seeds, and does the same each time.  For
-a chunk, a small file and an operation on names this counts, over all nodes and the client,
+a chunk, a small file, a coded object and an operation on names this counts, over all nodes and the client,
 
 - calls of Python functions in Twisted and in each package but the simulator,
 - receives and sends on sockets (with a window as wide as loopback's), jobs on threads, syncs of files and of folders.
@@ -21,9 +21,11 @@ import os
 import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from functools import partial
 from types import CodeType, FrameType
 from typing import Any, TypeVar
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.many import Ended, Pair
@@ -41,6 +43,7 @@ SEEDS = range(1, 6)
 CHUNK, CHUNKS = 4 << 20, 12
 OPERATIONS, PARALLEL = 64, 4
 FOLDER = 128  # files of 4 KiB
+OBJECTS = 4 << 10, 256 << 10
 SETTLE = 3.0  # seconds in which inventories and garbage collection end
 WINDOW = 2 << 20
 """Bytes that a connection takes before they are read, as on loopback."""
@@ -192,14 +195,42 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     return found
 
 
+async def object_up(length: int, client: ClusterClient, number: int) -> None:
+    await client.files.upload(bytes(length), f"{length}/{number}")
+
+
+async def object_down(length: int, client: ClusterClient, number: int) -> None:
+    await client.files.read(f"{length}/{number}")
+
+
+async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
+    """Bytes in memory at 2+2, as a gateway stores and reads them."""
+    await cluster.wait_ready()
+    client, found = cluster.client(), {}
+    await (await client.enter()).folders.set_redundancy("", "2+2")
+    for length in OBJECTS:
+        await object_up(length, client, -1)
+        await object_down(length, client, -1)
+    await cluster.sleep(SETTLE)
+    for length in OBJECTS:
+        for way, work in ("up", object_up), ("down", object_down):
+            name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_ways else 'sockets'}"
+            found[name] = await meter.of(applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
+    return found
+
+
 def play(seed: int, meter: Meter) -> Counts:
-    """One cluster, from its start."""
-    world = World(seed)
-    world.network.window = WINDOW
-    cluster = SimulatedCluster(world, ClusterSettings(chunk_size=CHUNK, scrubs_tables=False))  # no operation's cost
-    cluster.start()
-    found = cluster.run(measured(cluster, meter), timeout=600.0)
-    assert found is not None
+    """Three clusters, each from its start."""
+    plain, found = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False), Counts()  # the scrub is no operation's cost
+    four = evolve(plain, chunk_servers=4)
+    for settings, script in (plain, measured), (four, objects), (evolve(four, short_ways=True), objects):
+        world = World(seed)
+        world.network.window = WINDOW
+        cluster = SimulatedCluster(world, settings)
+        cluster.start()
+        counts = cluster.run(script(cluster, meter), timeout=600.0)
+        assert counts is not None
+        found |= counts
     return found
 
 
@@ -231,10 +262,10 @@ def regressions(found: Counts, recorded: Counts) -> list[str]:
 def show(found: Counts) -> None:
     """A table."""
     kinds = ["calls", *WATCHED]
-    sys.stdout.write(f"  {'for each':18}" + "".join(f"{kind:>14}" for kind in kinds) + "\n")
+    sys.stdout.write(f"  {'for each':24}" + "".join(f"{kind:>14}" for kind in kinds) + "\n")
     for operation, counts in found.items():
         row = "".join(f"{counts.get(kind, 0):14,.1f}" for kind in kinds)
-        sys.stdout.write(f"  {operation:18}{row}\n")
+        sys.stdout.write(f"  {operation:24}{row}\n")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

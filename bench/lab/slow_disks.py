@@ -2,6 +2,7 @@
 
     python -m bench.lab.slow_disks stalls [--minutes 10]    elections and failed requests under uploads
     python -m bench.lab.slow_disks idle [--minutes 10]      what each disk is asked while nobody uses the cluster
+    python -m bench.lab.slow_disks flushes                  the most flushes that a PUT takes on any disk
 
 ``test_slow_disks`` has a short form of each.
 """
@@ -10,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 from typing import Any
 
 from bench.lab.case import LabCase
@@ -65,6 +67,13 @@ class SlowDisksCase(LabCase):
             "dead disks": self.deaths(),
         }
 
+    def flushes_of_put(self, length: int) -> int:
+        """On the disk that has most of them.  A probe may add its own."""
+        self.client.create_bucket(Bucket="flushes")
+        before = self.counts()
+        self.client.put_object(Bucket="flushes", Key=os.urandom(8).hex(), Body=bytes(length))
+        return max((after - earlier).flushes for after, earlier in zip(self.counts(), before, strict=True))
+
     def at_rest(self, seconds: float) -> list[Counts]:
         """Start a cluster that lets its disks rest.  Returns what they are asked in so many seconds after an upload."""
         self.boot(DFS_PROBE_INTERVAL="12h", DFS_LEASE="10")
@@ -79,7 +88,7 @@ class SlowDisksCase(LabCase):
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=("stalls", "idle"))
+    parser.add_argument("what", choices=("stalls", "idle", "flushes"))
     parser.add_argument("--minutes", type=float, default=10.0)
     options, case = parser.parse_args(), SlowDisksCase()  # type: ignore[no-untyped-call]
     try:
@@ -87,6 +96,10 @@ def main() -> None:
         if options.what == "stalls":
             case.boot()
             print(json.dumps(case.under_stalls(60 * options.minutes)))
+        elif options.what == "flushes":
+            case.boot()
+            for mebibytes in 2, 64:
+                print(f"{mebibytes} MiB: {[case.flushes_of_put(mebibytes << 20) for _ in range(7)]}")
         else:
             for counts in case.at_rest(60 * options.minutes):
                 print(f"{counts.reads} reads, {counts.writes} writes, {counts.flushes} flushes")

@@ -14,6 +14,12 @@ class SlowDiskTests(slow_disks.SlowDisksCase):
         self.assertGreater(found.pop("uploads"), 0)
         self.assertEqual(found, {"failed requests": 0, "elections": 0, "dead disks": 0})
 
+    def test_flushes(self) -> None:
+        """A PUT takes few flushes on any disk.  The least of some tries counts, because probes flush too."""
+        self.boot()
+        self.assertLessEqual(min(self.flushes_of_put(2 << 20) for _ in range(7)), 6)
+        self.assertLessEqual(min(self.flushes_of_put(64 << 20) for _ in range(3)), 25)
+
     def test_spin_down(self) -> None:
         """With a long probe interval an idle cluster writes nothing.  An upload then waits for the disks to spin up,
         each in its own time, and nothing else happens."""
