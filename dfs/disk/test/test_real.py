@@ -19,7 +19,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import Space
+from dfs.disk.interfaces import ITrustedFile, Space
 from dfs.disk.preallocation import take_back
 from dfs.disk.real import ERRORS, RealDisk, RealFile, offset_function
 from dfs.disk.test.contract import DiskContract
@@ -445,6 +445,20 @@ class PassedFileTests(SynchronousTestCase):
         self.assertEqual(file_passed.pread(9, 0), b"bytes")
         self.assertFalse(os.get_inheritable(file_passed.fileno()))
         file_passed.close()
+
+    def test_trust(self) -> None:
+        """A file is trusted if the kernel says that it comes from this user or from root."""
+        with open(__file__, "rb") as file:
+
+            def is_trusted() -> bool:
+                passed = self.ask(lambda connection: socket.send_fds(connection, [b"\1"], [file.fileno()]))
+                assert passed is not None
+                passed.close()
+                return ITrustedFile.providedBy(passed)
+
+            self.assertTrue(is_trusted())
+            self.patch(real, "user_at", lambda connection: os.geteuid() + 1)
+            self.assertFalse(is_trusted())
 
     def test_none(self) -> None:
         """An answer without a file is None; no answer, none in time and nobody there are a DiskError."""

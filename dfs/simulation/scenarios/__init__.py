@@ -31,6 +31,7 @@
     coded_uploads.py writers that code their chunks themselves (S68)
     coded_batches.py the same for files in memory, which share streams and log entries (S68)
     fast_hashes.py   the hashes by which readers check data shards (S60)
+    neighbours.py    a client beside the disks uses shared memory and their files (S83)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -58,6 +59,7 @@ from dfs.simulation.scenarios import (
     metadata,
     mirrors,
     moves,
+    neighbours,
     networks,
     obstacles,
     rebuilding,
@@ -99,6 +101,7 @@ ALL: tuple[Scenario, ...] = (
     *coded_uploads.SCENARIOS,
     *coded_batches.SCENARIOS,
     *fast_hashes.SCENARIOS,
+    *neighbours.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.store.damage import SLOW
+from dfs.chunkserver.store.damage import SLOW, SPIN_UP
 from dfs.chunkserver.test.fakes import REF, content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.test.world import Cluster, chunk
@@ -151,6 +151,20 @@ class TrafficTests(SynchronousTestCase):
 
 
 class SlowDiskTests(SynchronousTestCase):
+    def test_spins_up(self) -> None:
+        """S23: a disk that is probed so seldom that it may rest gets more time before it is told of."""
+        cluster = Cluster(1)
+        cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)
+        store = cluster.servers[1].store
+        assert store is not None and store.disk.watch is not None
+        store.disk.watch.interval = 12 * 3600.0
+        cluster.world.hosts["chunk-1"].disk.freeze()
+        Deferred.fromCoroutine(store.delete(chunk(1)))
+        cluster.world.run(SLOW + 1.0)
+        self.assertEqual(store.damage.trouble, "")
+        cluster.world.run(SPIN_UP - SLOW)
+        self.assertIn("has not answered", store.damage.trouble)
+
     def test_says_so(self) -> None:
         """S23: a disk that does not answer is told of in time, and that it answers again too."""
         cluster = Cluster(1)

@@ -9,6 +9,7 @@ from typing import Any, cast
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import alsoProvides
 
 from dfs.client.api import ClientOptions, make_context
 from dfs.client.destination import MemoryDestination
@@ -16,10 +17,11 @@ from dfs.client.download.short_circuit import HELD_OFF, PIECE, Copy, ShortCircui
 from dfs.client.errors import LocalFileError
 from dfs.client.test.fakes import CHUNK, CLUSTER, FakeCluster, sample
 from dfs.disk.errors import DiskError, DiskFull
-from dfs.disk.interfaces import IFilePassing
+from dfs.disk.interfaces import IFilePassing, ITrustedFile
 from dfs.disk.real import RealDisk
 from dfs.protocol import messages as m
-from dfs.protocol.errors import Cancelled
+from dfs.protocol.digests import fast_hash_of
+from dfs.protocol.errors import Cancelled, ReplicaCorrupt
 from dfs.protocol.short_circuit import decode_question, socket_name
 from dfs.runtime.interfaces import IThreads
 
@@ -68,6 +70,30 @@ class Neighbours:
             return None
         self.files.append(MemoryFile(content))
         return self.files[-1]
+
+
+class FastHashTests(SynchronousTestCase):
+    def copy(self, sha256: bytes, fast_hash: bytes, is_trusted: bool) -> None:
+        """Copy a file that holds DATA, whatever its hashes say."""
+        self.file, destination = MemoryFile(DATA), MemoryDestination(0, len(DATA))
+        if is_trusted:
+            alsoProvides(self.file, ITrustedFile)
+        chunk = m.ChunkInfo(0, bytes(32), 1, len(DATA), sha256, (), fast_hashes=(fast_hash,))
+        self.assertTrue(Copy(chunk, destination, "chunk-1").run(cast(IFilePassing, self), "", b"", 1.0))
+        self.assertEqual(destination.data, DATA)
+
+    def ask_for_file(self, name: str, question: bytes, timeout: float) -> MemoryFile:
+        return self.file
+
+    def test_only_from_a_trusted_user(self) -> None:
+        """Anybody can forge a fast hash, so a stranger's file must have the committed SHA-256."""
+        self.copy(bytes(32), fast_hash_of([DATA]), is_trusted=True)
+        self.assertRaises(ReplicaCorrupt, self.copy, bytes(32), fast_hash_of([DATA]), is_trusted=False)
+
+    def test_sha256_decides(self) -> None:
+        """A wrong fast hash neither condemns sound bytes nor lets others pass."""
+        self.copy(hashlib.sha256(DATA).digest(), bytes(16), is_trusted=True)
+        self.assertRaises(ReplicaCorrupt, self.copy, bytes(32), bytes(16), is_trusted=True)
 
 
 class ShortCircuitTests(SynchronousTestCase):

@@ -14,13 +14,9 @@ SEED = 1
 class ScenarioCase(SynchronousTestCase):
     """Runs scenarios; `dfs sim --scenario S24` runs the same."""
 
-    def play(self, line: str, name: str, segments: bool = True, encrypted: bool = False) -> None:
-        """Run one scenario of a line; no violation may be found.  ``segments``: False gives each replica a file."""
+    def play(self, line: str, name: str, **settings: bool) -> None:
+        """Run one scenario of a line, with these ClusterSettings changed; no violation may be found."""
         (scenario,) = [scenario for scenario in SCENARIOS[line] if scenario.name == name]
-        if not segments:
-            scenario = evolve(scenario, settings=evolve(scenario.settings, segments=False))
-        if encrypted:
-            scenario = evolve(scenario, settings=evolve(scenario.settings, encrypted=True))
-        result = run_scenario(scenario, SEED)
+        result = run_scenario(evolve(scenario, settings=evolve(scenario.settings, **settings)), SEED)
         self.flushLoggedErrors()  # what is a defect among them is a violation
         self.assertEqual(result.violations, (), f"repeat it: dfs sim --scenario {line} --seed {SEED}")

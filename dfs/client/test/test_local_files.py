@@ -1,0 +1,72 @@
+"""Reads from the files of chunk servers, with real threads: a disk that hangs holds up no other."""
+
+import hashlib
+import os
+import threading
+
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.trial.unittest import TestCase
+
+from dfs.client.context.local_files import QUEUED, LocalFiles
+from dfs.disk.real import RealDisk
+from dfs.protocol.messages import ChunkInfo, ReplicaPlace
+from dfs.runtime.real import real_runtime
+from dfs.runtime.threads import PoolThreads
+
+CONTENT = b"the bytes"
+CHUNK = ChunkInfo(0, bytes(32), 1, len(CONTENT), hashlib.sha256(CONTENT).digest(), ())
+
+
+class Machine:
+    """The disk of the server "hung" answers only after ``released`` is set."""
+
+    def __init__(self):
+        self.released = threading.Event()
+
+    def disk_of(self, server):
+        return self if server == "hung" else RealDisk()
+
+    def open(self, path, writable):
+        self.released.wait(60)
+        return RealDisk().open(path, writable=writable)
+
+
+class LocalFilesTests(TestCase):
+    def setUp(self):
+        self.path, self.machine, threads = os.path.abspath(self.mktemp()), Machine(), PoolThreads(reactor)
+        with open(self.path, "wb") as file:
+            file.write(b"head" + CONTENT)
+        self.runtime = real_runtime(reactor, threads)
+        self.addCleanup(threads.stop)
+
+    def files(self, patience):
+        files = LocalFiles(self.runtime, self.machine, patience)
+        self.addCleanup(files.close)
+        self.addCleanup(self.machine.released.set)
+        return files
+
+    def read(self, files, node, offset=4, path=None):
+        return Deferred.fromCoroutine(files.read([ReplicaPlace(node, path or self.path, offset, None)], [CHUNK]))
+
+    async def test_moved(self):
+        """Bytes that have moved are read otherwise, and their disk is still used."""
+        files = self.files(60.0)
+        self.assertIsNone(await self.read(files, "sound", offset=3))
+        self.assertIsNone(await self.read(files, "sound", path=self.path + "-gone"))
+        self.assertEqual(await self.read(files, "sound"), [CONTENT])
+
+    async def test_other_disks_go_on(self):
+        """Few reads wait for a disk that hangs, and none for another disk (S83)."""
+        files = self.files(60.0)
+        waiting = [self.read(files, "hung") for _ in range(QUEUED)]
+        self.assertIsNone(self.successResultOf(self.read(files, "hung")))
+        self.assertEqual(await self.read(files, "sound"), [CONTENT])
+        self.machine.released.set()
+        self.assertEqual(await gatherResults(waiting), [[CONTENT]] * QUEUED)
+
+    async def test_delay(self):
+        """A reader gives a hanging disk up, and the next one does not try it (S83)."""
+        files = self.files(0.01)
+        self.assertIsNone(await self.read(files, "hung"))
+        self.assertIsNone(self.successResultOf(self.read(files, "hung")))

@@ -1,0 +1,161 @@
+"""A client on the machine of its servers uses shared memory and their files, and sockets after any trouble (S83)."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from attrs import evolve
+from twisted.internet.defer import Deferred
+
+from dfs.client.api import Client, use_disk_keys
+from dfs.client.context import local_files, shared_memory
+from dfs.metaserver.requests.neighbours import PATIENCE
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
+from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
+from dfs.simulation.scenarios.coded_uploads import delete_all, forms
+from dfs.simulation.scenarios.coding import SIX, findings
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check
+
+BESIDE = evolve(SIX, short_ways=True)
+LENGTHS = 1, 4096, MAX_SMALL, MAX_SMALL + 1, MEDIUM, (1 << 20) + 3, MAX_MEDIUM
+
+
+async def opened_by_reads(env: Environment, client: Client, names: list[str]) -> int:
+    """Compare these files; how many files of chunk servers the client opened for that."""
+    before = env.cluster.machine.opened
+    for name in names:
+        check(await client.read(name) == env.stored[name], f"{name} has other bytes")
+    return env.cluster.machine.opened - before
+
+
+async def every_length(env: Environment) -> None:
+    """Copies and shards go through shared memory, survive a power cut, and are read from the servers' files."""
+    machine, (_, client) = env.cluster.machine, await warmed(env)
+    for length in LENGTHS:
+        for prefix, pieces in (f"d/{length}/", 6 if length > MAX_SMALL else 3), (f"copies/{length}/", 3):
+            before = machine.copied
+            await put_all(env, client, [length], prefix)
+            check(machine.copied - before == pieces, f"{machine.copied - before} servers read the memory for {prefix}")
+    for node in env.cluster.nodes.values():
+        node.crash()
+    env.cluster.start()
+    await env.cluster.wait_ready()
+    await env.sleep(shared_memory.IDLE)
+    check(not machine.memories, "an idle client keeps its shared memory")
+    for name in env.stored:
+        opened, wanted = await opened_by_reads(env, client, [name]), 4 if await forms(client, name) == "s" else 1
+        check(opened == wanted, f"{opened} files were opened for {name}")
+    check(not await findings(env), "fsck finds fault with what came from shared memory")
+    await delete_all(env)
+
+
+async def other_machine(env: Environment) -> None:
+    """A client elsewhere is offered nothing, although its machine has files and memory too."""
+    env.world.network.loopback.remove(env.client.host.ip)
+    _, client = await warmed(env)
+    check(not await opened_by_reads(env, client, ["d/0"]), "a client on another machine was told a path")
+    check(not env.cluster.machine.copied, "the memory of another machine was read")
+
+
+async def without_the_key(env: Environment) -> None:
+    """A client that lacks the disk key still writes through shared memory, and leaves reading to the servers."""
+    _, client = await warmed(env)
+    use_disk_keys(client, None)
+    check(not await opened_by_reads(env, client, ["d/0"]), "an encrypted file was opened without its key")
+    check(env.cluster.machine.copied, "shared memory was not used")
+
+
+async def memory_unreadable(env: Environment) -> None:
+    """The servers cannot read the memory, as when they run as another user.  It is tried again after a minute."""
+    machine, (_, client) = env.cluster.machine, await warmed(env)
+    before = machine.copied
+    machine.memories.clear()
+    for prefix in ("d/refused/", "d/held off/"):
+        (name,) = await put_all(env, client, [MEDIUM], prefix)
+        check(await forms(client, name) == "s" and machine.copied == before, "the shards did not go over sockets")
+    await env.sleep(shared_memory.HELD_OFF)
+    await put_all(env, client, [MEDIUM], "d/later/")
+    check(machine.copied == before + 6, "shared memory is not used again")
+
+
+async def late_server(env: Environment) -> None:
+    """One server reads the memory only when another file is in it.  It stores nothing of that under the first id."""
+    _, client = await warmed(env)
+    env.cluster.chunks["chunk-3"].host.pause(PATIENCE + 1.0)
+    began, first = env.world.clock.now, Deferred.fromCoroutine(put_all(env, client, [MEDIUM], "d/first/"))
+    await env.sleep(PATIENCE + 0.5)
+    (memory,) = env.cluster.machine.memories.values()
+    memory.write([memoryview(env.content(len(memory.content)))])
+    await first
+    check(env.world.clock.now - began < PATIENCE + 5.0, f"the upload took {env.world.clock.now - began:.1f} s")
+    check(not await findings(env), "fsck finds fault with the file")
+    await env.check_readable()
+    await delete_all(env)
+
+
+async def disk_hangs(env: Environment) -> None:
+    """Uploads that meet a hanging disk end within seconds, and do not wait for each other.  Nothing is left when the
+    disk has done its late writes."""
+    _, client = await warmed(env)
+    disk, uploads = env.cluster.chunks["chunk-3"].host.disk, []
+
+    async def timed(prefix: str) -> float:
+        began = env.world.clock.now
+        await put_all(env, client, [MEDIUM], prefix)
+        return env.world.clock.now - began
+
+    disk.freeze()
+    for number in range(40):
+        uploads.append(Deferred.fromCoroutine(timed(f"d/hung/{number}/")))
+        await env.sleep(0.1)
+    memory = client._context.shared_memory
+    check(memory is not None and not memory.is_usable, "the leader has not given up a batch that the disk delays")
+    seconds = [await each for each in uploads]
+    check(max(seconds) < 10.0, f"an upload took {max(seconds):.1f} s")
+    check(not any(0.2 < each < 1.0 for each in seconds), f"uploads waited for each other: {seconds}")
+    for name in env.stored.keys() - {"d/0"}:
+        holders = [each.node async for chunk in client.chunks(await client.stat(name)) for each in chunk.holders]
+        check("chunk-3" not in holders, f"{name} counts on the disk that hangs")
+    disk.thaw()
+    await env.check_readable()
+    await delete_all(env)
+
+
+async def damaged(prefix: str, env: Environment) -> None:
+    """A reader finds other bytes in the file.  It gets the right ones from the servers, which heal the damage."""
+    _, client = await warmed(env)
+    known = env.replicas.all_names()
+    (name,) = await put_all(env, client, [MEDIUM], prefix)
+    file = await client.open(name)
+    assert file._placed is not None
+    node = file._placed.places[0].node
+    (replica,) = [each for each in env.replicas.stored(node) if each.name not in known[node]]
+    replica.rot(env.cluster.chunks[node].host.disk, 77)
+    before = env.cluster.machine.opened
+    check(await file.read() == env.stored[name], "damaged bytes were returned")
+    check(env.cluster.machine.opened > before, "the damaged file was not read")
+
+
+async def unreadable(env: Environment) -> None:
+    """After an error a disk is left to its server for a minute."""
+    _, client = await warmed(env)
+    faults = [(node.host.disk, node.host.disk.inject("pread", count=1)) for node in env.cluster.chunks.values()]
+    check(await opened_by_reads(env, client, ["d/0"]) == 4, "the files were not tried")
+    for disk, fault in faults:
+        disk.recover(fault)
+    check(not await opened_by_reads(env, client, ["d/0"]), "a disk that failed is tried again at once")
+    await env.sleep(local_files.HELD_OFF)
+    check(await opened_by_reads(env, client, ["d/0"]) == 4, "the files are not used again")
+
+
+SCENARIOS = (
+    Scenario("S83", "files of every length take the short ways", every_length, BESIDE),
+    Scenario("S83", "a client on another machine", other_machine, BESIDE),
+    Scenario("S83", "a client without the disk key", without_the_key, evolve(BESIDE, encrypted=True)),
+    Scenario("S83", "shared memory cannot be read", memory_unreadable, BESIDE),
+    Scenario("S83", "a server reads shared memory late", late_server, BESIDE),
+    Scenario("S83", "a disk hangs under many uploads", disk_hangs, evolve(BESIDE, chunk_servers=7, patience=30.0)),
+    Scenario("S83", "a reader opens a damaged shard", partial(damaged, "d/damaged/"), BESIDE),
+    Scenario("S83", "a reader opens a damaged copy", partial(damaged, "copies/"), BESIDE),
+    Scenario("S83", "a reader cannot read a file", unreadable, BESIDE),
+)

@@ -1,0 +1,109 @@
+"""Shared memory and the files of chunk servers, for a client on their machine in a simulated cluster."""
+
+from attrs import evolve
+
+from dfs.client.small import shared
+from dfs.client.upload import stripe
+from dfs.protocol.messages import FinishOutcome, PutShared, UploadsFinished
+from dfs.simulation.scenarios import neighbours
+from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
+from dfs.simulation.scenarios.scenario import Scenario, run_scenario
+from dfs.simulation.scenarios.test.case import SEED, ScenarioCase
+from dfs.simulation.scenarios.test.test_coded_batches import PLAIN
+
+
+class NeighbourScenarios(ScenarioCase):
+    def test_every_length(self):
+        """Copies and shards take the short ways, and are durable when they are acknowledged (S83)."""
+        self.play("S83", "files of every length take the short ways")
+
+    def test_disk_key(self):
+        """The same on encrypted disks (S83)."""
+        self.play("S83", "files of every length take the short ways", encrypted=True)
+
+    def test_own_files(self):
+        """The same without segments (S83)."""
+        self.play("S83", "files of every length take the short ways", segments=False)
+
+    def test_other_machine(self):
+        """Paths and shared memory are only for clients on the leader's machine (S83)."""
+        self.play("S83", "a client on another machine")
+
+    def test_without_the_key(self):
+        """A client without the disk key reads over sockets (S83)."""
+        self.play("S83", "a client without the disk key")
+
+    def test_memory_unreadable(self):
+        """A batch that is not stored from shared memory goes over sockets (S83)."""
+        self.play("S83", "shared memory cannot be read")
+
+    def test_late_server(self):
+        """Memory that is used again never reaches a disk under an earlier id (S83)."""
+        self.play("S83", "a server reads shared memory late")
+
+    def test_disk_hangs(self):
+        """Uploads do not queue behind those that wait for a hanging disk (S83)."""
+        self.play("S83", "a disk hangs under many uploads")
+
+    def test_damaged(self):
+        """Bytes from a file are compared with their committed hash (S83)."""
+        self.play("S83", "a reader opens a damaged shard")
+        self.play("S83", "a reader opens a damaged copy")
+
+    def test_unreadable(self):
+        """A disk that fails is left to its server (S83)."""
+        self.play("S83", "a reader cannot read a file")
+
+    def test_faults_of_batches(self):
+        """What a batch of shards survives over sockets, it survives in shared memory (S68)."""
+        for name in (
+            "a disk is away for a batch of shards",
+            "two coded files want one name",
+            "the scheme changes under a batch of shards",
+            "the answer for a batch of shards is lost",
+            "a server is killed under a batch of shards",
+            "the leader is killed under a batch of shards",
+            "a rebuild from a batch of shards",
+        ):
+            self.play("S68", name, short_ways=True)
+
+    def test_memory_changes_after_the_proof(self):
+        """A byte that changes once its shard is proven fails its CRC at the server (S83)."""
+        code, spoilt = stripe.code, []
+
+        def then_spoil(body, scheme):
+            sha256, made = code(body, scheme)
+            if len(spoilt) < 3:
+                spoilt.append(made)
+                made[-1].blocks[0].pieces[0][7] ^= 1
+            return sha256, made
+
+        self.patch(stripe, "code", then_spoil)
+        self.play("S68", PLAIN, short_ways=True)
+        self.assertEqual(len(spoilt), 3)
+
+    def test_id_of_another_writer(self):
+        """A client cannot store under an id that another was granted, and does not spoil that upload either (S83)."""
+        answers = []
+
+        async def script(env):
+            _, client = await warmed(env)
+            thief, offer = await env.cluster.client().enter(), client._context.shared_memory.offer
+            described, sent = shared._described, []
+            self.patch(shared, "_described", lambda file: sent.append(described(file)) or sent[-1])
+
+            async def after_the_thief(pieces, put):
+                async def both(memory):
+                    stolen = (evolve(sent[-1], sha256=bytes(32)),)
+                    ask = thief._context.mutate(lambda operation: PutShared(operation, memory, stolen), UploadsFinished)
+                    answers.append((await ask).outcomes)
+                    answers.append(await put(memory))
+                    return answers[-1]
+
+                return await offer(pieces, both)
+
+            self.patch(client._context.shared_memory, "offer", after_the_thief)
+            await put_all(env, client, [MEDIUM], "d/wanted/")
+
+        self.assertEqual(run_scenario(Scenario("S83", "", script, neighbours.BESIDE), SEED).violations, ())
+        self.assertEqual(list(map(list, answers)), [[FinishOutcome.GONE], [FinishOutcome.FINISHED]])
