@@ -9,6 +9,7 @@
 - :mod:`dfs.disk.preallocation`: space that a file holds behind its end;
 - :mod:`dfs.disk.btrfs`: how btrfs is told to write in place, so that such space can be used;
 - :mod:`dfs.disk.syncfs`: one sync for many files;
+- :mod:`dfs.disk.shared_memory`: reads the memory that another process shares;
 - :mod:`dfs.disk.probe`: whether a server's disk still works;
 - :mod:`dfs.disk.failed_sync`: the mark that a failed sync leaves in a folder;
 - :mod:`dfs.disk.sparse`: zeros are written as holes.

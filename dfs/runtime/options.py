@@ -250,7 +250,7 @@ SHORT_CIRCUIT: Setting[str] = Setting(
     "DFS_SHORT_CIRCUIT",
     one_of("on", "off"),
     "on",
-    "on: clients read chunks from the files of chunk servers on their own machine; off: all goes over the network.",
+    "on: clients use the files of chunk servers on their own machine, and shared memory; off: all goes over sockets.",
 )
 DISK_KEY_FILE: Setting[str] = Setting(
     "DFS_DISK_KEY_FILE",
