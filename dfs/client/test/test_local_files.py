@@ -4,7 +4,6 @@ import hashlib
 import os
 import threading
 
-from twisted.internet import reactor
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.trial.unittest import TestCase
 
@@ -34,6 +33,8 @@ class Machine:
 
 class LocalFilesTests(TestCase):
     def setUp(self):
+        from twisted.internet import reactor
+
         self.path, self.machine, threads = os.path.abspath(self.mktemp()), Machine(), PoolThreads(reactor)
         with open(self.path, "wb") as file:
             file.write(b"head" + CONTENT)
