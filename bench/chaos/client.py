@@ -38,7 +38,7 @@ EPOCH = 15.0
 NAMES = 3
 CHUNK = 256 << 10
 FILE_SIZES = (0, 1, 4000, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 17, 8 * CHUNK)
-OBJECT_SIZES = (16, 100, 4000, 60_000, 70_000, 300_000, 1_200_000)  # packed, converted later, and coded at once
+OBJECT_SIZES = (16, 100, 4000, 60_000, 70_000, 300_000, 1_200_000)  # copies, packed shards, and shards in files
 PATIENCE = 8.0
 PAUSE = 0.15
 """Seconds between two operations, which bound the load."""

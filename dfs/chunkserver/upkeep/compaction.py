@@ -5,7 +5,7 @@ elsewhere with the same number, synced, read back and compared again; only then 
 old one marked as removed, so that it does not come back.  A crash in between leaves replicas in two places, which the
 next start settles (dfs.chunkserver.store.packed).  A segment goes when nothing but removed records is left in it.
 
-Small objects are written as copies and coded soon after, so gaps lie between their shards.  Such a segment is compacted
+Copies that are converted soon after they were written leave gaps between their shards.  Such a segment is compacted
 for far less than half, once its conversions are over.  What is moved then gets a segment without new copies, so that it
 need not move again.
 

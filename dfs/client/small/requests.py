@@ -257,7 +257,7 @@ class SharedRequests:
         return opened
 
     async def get(self, info: FileInfo, chunk: ChunkInfo) -> bytes:
-        """One try to get a small chunk whole, compared with the committed SHA-256.  It goes to a server that is about
+        """One try to get a small chunk whole, compared with the committed hash.  It goes to a server that is about
         to be asked for others, if one of these is as good as any.  A medium chunk is read from its first replica,
         which has it in the kernel's cache.  Raises DFSError."""
         sound = self._best(chunk.replicas)

@@ -291,7 +291,7 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
 
 
 async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo, stripe: Stripe) -> bytes | None:
-    """The data shards, each compared with its committed SHA-256.  None unless all come promptly, because only a read of
+    """The data shards, each compared with its committed hash.  None unless all come promptly, because only a read of
     its own lets parity stand in."""
     context, shards = requests.context, [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
     if not all(is_sound(context, shard.replicas) for shard in shards):
