@@ -4,6 +4,7 @@
 
     FOLDER/LOCK             held while the folder is in use
     FOLDER/STORE            the marker, one line: dfs-store 1 ENGINE GENERATION CRC-32C
+    FOLDER/STORE.first      while a server that has had tables makes empty ones; it becomes the marker
     FOLDER/tables-000001/   the engine's files of that generation
 
 The marker is the truth.  A replacement (an installed snapshot, a conversion) is built in the
@@ -31,6 +32,7 @@ from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed, Wro
 from dfs.kv.interfaces import IKeyValueStore
 
 MARKER = "STORE"
+FIRST_MARKER = "STORE.first"
 LOCK = "LOCK"
 MAX_MARKER = 256
 _LINE = re.compile(rb"(dfs-store 1 ([a-z]+) ([0-9]{1,9})) ([0-9a-f]{8})\n\Z")
@@ -74,9 +76,9 @@ def read_marker(disk: IDisk, folder: str) -> Marker | None:
         file.close()
 
 
-def write_marker(disk: IDisk, folder: str, marker: Marker) -> None:
-    """Durable when it returns."""
-    file = disk.open(f"{folder}/{MARKER}.new", create=True)
+def write_marker(disk: IDisk, folder: str, marker: Marker, draft: str = f"{MARKER}.new") -> None:
+    """Durable when it returns.  It is written under the name ``draft``, and then renamed."""
+    file = disk.open(f"{folder}/{draft}", create=True)
     with failed_sync.marked(disk, folder):
         try:
             file.truncate(0)
@@ -84,7 +86,7 @@ def write_marker(disk: IDisk, folder: str, marker: Marker) -> None:
             file.sync()
         finally:
             file.close()
-        disk.rename(f"{folder}/{MARKER}.new", f"{folder}/{MARKER}")
+        disk.rename(f"{folder}/{draft}", f"{folder}/{MARKER}")
         disk.sync_folder(folder)
 
 
@@ -136,7 +138,7 @@ class StoreFolder:
     """Holds the lock of one folder from construction (raises Locked) to :meth:`close`.
 
     :param witness: a path that exists only once the store was in use: tables without a marker are then not left over
-        from a founding that was cut off.
+        from a founding that was cut off, unless FIRST_MARKER says so.
     """
 
     def __init__(self, disk: IDisk, path: str, engine: str = AUTO, cache: int = CACHE, witness: str = "") -> None:
@@ -173,10 +175,14 @@ class StoreFolder:
         lost."""
         marker = self.marker or Marker(self._engine, 1)
         self._remove_others(self.marker)
+        if self.marker is None and self._was_in_use():
+            self._disk.open(f"{self._path}/{FIRST_MARKER}", create=True).close()
+            with failed_sync.marked(self._disk, self._path):
+                self._disk.sync_folder(self._path)
         self._current = self._open(marker)
         if self.marker is None:
             self._current.sync()
-            write_marker(self._disk, self._path, marker)
+            write_marker(self._disk, self._path, marker, FIRST_MARKER)
             self.marker = marker
         return self._current
 
@@ -235,6 +241,9 @@ class StoreFolder:
         finally:
             self._lock.release()
 
+    def _was_in_use(self) -> bool:
+        return bool(self._witness) and self._disk.exists(self._witness)
+
     def _open(self, marker: Marker) -> IKeyValueStore:
         return open_engine(marker.engine, self._disk, f"{self._path}/{marker.folder_name}", self._cache)
 
@@ -242,7 +251,7 @@ class StoreFolder:
         keep = None if marker is None else marker.folder_name
         for name in self._disk.list_folder(self._path):
             if name.startswith("tables-") and name != keep:
-                if marker is None and self._witness and self._disk.exists(self._witness):
+                if marker is None and self._was_in_use() and not self._disk.exists(f"{self._path}/{FIRST_MARKER}"):
                     raise MarkerLost(
                         f"{self._path}/{MARKER} is missing beside {name}: restore the file; or, if other metadata "
                         f"servers are running, move {self._path} away so that this one fetches its tables from them"

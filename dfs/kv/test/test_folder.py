@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable
+from itertools import count
+from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -13,11 +15,12 @@ from dfs.disk.real import RealDisk
 from dfs.kv import folder
 from dfs.kv.convert import convert
 from dfs.kv.engines import BERKELEYDB, MEMORY, SEMIDBM, is_installed
-from dfs.kv.errors import StoreCorrupt, StoreError, WrongStore
+from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, WrongStore
 from dfs.kv.folder import Marker, StoreFolder, choose, decode_marker
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.kv.test.batch_file_contract import flip
 from dfs.kv.test.opened import OpenedStore
+from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 
 OTHER = BERKELEYDB if is_installed(BERKELEYDB) else MEMORY
 
@@ -177,3 +180,28 @@ class DyingDisk(RealDisk):
 
     def make_folders(self, *paths: str, private: bool = True) -> None:
         self._count(lambda name: RealDisk.make_folders(self, *paths, private=private), paths[0])
+
+
+class FoundingAgainTests(SynchronousTestCase):
+    """A server has set its damaged tables aside, and makes empty ones."""
+
+    def found(self, disk: SimulatedDisk) -> None:
+        tables = StoreFolder(disk, "/data/tables", MEMORY, witness="/data/raft")
+        tables.open()
+        tables.close()
+
+    def test_cut_off(self) -> None:
+        """After a power cut at any step the next start goes on.  A marker that is lost later is still missed."""
+        for step in count(1):
+            disk = SimulatedDisk()
+            disk.make_folders("/data/raft")
+            disk.crash_at(step)
+            try:
+                self.found(disk)
+                break
+            except SimulatedCrash:
+                disk.crash(Random(step))
+            self.found(disk)
+            disk.unlink("/data/tables/STORE")
+            self.assertRaises(MarkerLost, self.found, disk)
+        self.assertGreater(step, 10)
