@@ -12,7 +12,6 @@ a FAILURE with request id 0, and everything that waited here fails with Disconne
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cached_property
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
@@ -76,7 +75,7 @@ class Connection(Protocol):
         self._pumping = False
         self._pump_call: Any = None
         self._reason: DFSError | None = None
-        self._over = False
+        self._over = self.is_local = False
         self._watchers: list[Deferred[DFSError]] = []
         self.dropped = 0
         self.cluster = b""
@@ -87,6 +86,7 @@ class Connection(Protocol):
     def connectionMade(self) -> None:
         self._port = Port(self._reactor, self.transport, self._schedule_pump)
         self._port.configure(CONTROL_BUFFER)
+        self.is_local = _is_local(self.transport)  # a closed socket no longer tells its addresses
         self._asked = Asked(self._port, 1 if self._dialer else 2)
         self._served = Served(self._port)
         self._slot = self._new_slot(False)
@@ -329,12 +329,6 @@ class Connection(Protocol):
     def tcp_info(self) -> TcpInfo | None:
         return read_tcp_info(self.transport)
 
-    @cached_property
-    def is_local(self) -> bool:
-        transport: Any = self.transport
-        here, there = (getattr(end, "host", "") for end in (transport.getHost(), transport.getPeer()))
-        return here == there or there.startswith("127.")
-
     def when_closed(self) -> Deferred[DFSError]:
         watcher: Deferred[DFSError] = Deferred(lambda cancelled: self._watchers.remove(cancelled))
         if self._over:
@@ -361,3 +355,8 @@ _FRAMES: dict[FrameType, Callable[[Connection, Frame], None]] = {
     FrameType.MESSAGE: Connection._message_came,
     FrameType.PING: Connection._ping_came,
 }
+
+
+def _is_local(transport: Any) -> bool:
+    here, there = (getattr(end, "host", "") for end in (transport.getHost(), transport.getPeer()))
+    return here == there or there.startswith("127.")

@@ -52,6 +52,12 @@ class RequestTests(SynchronousTestCase):
         verifyObject(IConnection, self.connection)
         verifyObject(IService, self.service)
 
+    def test_is_local_after_the_end(self) -> None:
+        """A server asks where its client is when it has the answer, and by then the socket may be closed."""
+        self.connection.transport.abortConnection()
+        self.room.until(self.connection.when_closed())
+        self.assertIs(self.connection.is_local, False)
+
     def test_answer(self) -> None:
         """A request is answered, and both sides know who the other is."""
         self.assertEqual(self.room.until(self.connection.call(ASK, 5)), Lease(7))
