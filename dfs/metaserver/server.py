@@ -18,9 +18,10 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.probe import Condition, DiskState
-from dfs.kv.errors import StoreCorrupt
+from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
@@ -199,7 +200,10 @@ class MetaServer(Service):
         )
 
     async def _not_started_cleanly(self, failure: Failure) -> None:
-        await self._close()
+        try:
+            await self._close()
+        except (StoreError, DiskError) as error:  # a disk that ended the start is likely to fail again
+            _log.warn("the tables could not be closed: {error}", error=error)
         self._fatal(failure)
         self.ready.errback(failure)
 
@@ -270,8 +274,10 @@ class MetaServer(Service):
         await _when(self._peers.stop())
         await self._audit.stop()
         if self._lane is not None:
-            await self._lane.run(self._release)
-            await self._lane.stop()
+            try:
+                await self._lane.run(self._release)
+            finally:
+                await self._lane.stop()
 
     def _release(self) -> None:
         """On the lane: what Raft did not close, and the lock last."""

@@ -14,6 +14,7 @@ from dfs.disk.errors import DiskFull, Locked
 from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
+from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.disk_space import READ_ONLY
 from dfs.metaserver.damaged_tables import open_machine
@@ -63,6 +64,21 @@ class LifeTests(SynchronousTestCase):
             cluster.world.run_until(meta.server.ready)
         cluster.world.run(2.0)
         self.assertEqual({cluster.status(meta).files for meta in cluster.metas}, {6})
+
+    def test_a_failed_start_cannot_close(self) -> None:
+        """A server whose start has failed ends with that reason, also if closing its tables fails too."""
+
+        def fail(machine: MetadataMachine) -> None:
+            raise StoreFailed("Input/output error")
+
+        cluster = Cluster()
+        meta = cluster.metas[0]
+        self.patch(MetadataMachine, "close", fail)
+        meta.host.disk.inject("open", "/data/raft", count=None)
+        meta.start()
+        meta.server.ready.addErrback(lambda failure: None)
+        cluster.world.run(5.0)
+        self.assertIn("/data/raft", "".join(meta.fatal))
 
     def test_a_busy_port_refuses_the_start(self) -> None:
         """A start whose port is in use fails with a sentence, and leaves nothing locked."""
