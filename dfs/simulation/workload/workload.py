@@ -98,6 +98,7 @@ class Workload:
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
+        heard = cluster.sleep(1.5 * self.plan.settings.heartbeat_interval)  # only then the leader knows of new room
         await gatherResults(clients, consumeErrors=True)
         await self.faults.operator.finish()
         await self.faults.node_admin.finish()
@@ -105,6 +106,7 @@ class Workload:
             await settle_scheme(cluster.client())
         reader = cluster.client()
         await self.durability.settled(SETTLE)
+        await heard
         await self._write_soon(reader)
         await self._read_back(reader)
         for work in dict.fromkeys(works):
