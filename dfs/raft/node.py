@@ -278,7 +278,7 @@ class RaftNode:
         running = self._running
         if running is None or not running.serving or running.stopping:
             return False
-        return running.core.reads_at_once(running.is_followed_by)
+        return running.may_have_quorum_here and running.core.reads_at_once(running.is_followed_by)
 
     @property
     def is_machine_idle(self) -> bool:

@@ -135,6 +135,11 @@ class RunLoop:
 
     # Members in the same process
 
+    @property
+    def may_have_quorum_here(self) -> bool:
+        """Whether this process runs enough members.  Every read asks, and on several machines the answer is no."""
+        return len(self._neighbours) >= self.core.configuration.quorum
+
     def is_followed_by(self, member: str) -> bool:
         """Whether that member runs in this process, and follows this one in its present term."""
         followed = self._neighbours.get((self._cluster, member))
