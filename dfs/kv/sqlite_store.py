@@ -58,6 +58,7 @@ class SqliteStore:
         self._changed: set[Block] = set()
         self._removed: list[int] = []
         self._cached = self._unwritten = 0  # bytes of the unchanged blocks, and about those of the changed ones
+        self._for_commit = 0  # the most bytes that have waited for a commit
         self._most_cached = min(cache, BLOCK_CACHE)
         with self._failing():
             first = Block(1, b"", None, [_META_KEY], [_META.pack(0, 1)])
@@ -186,6 +187,7 @@ class SqliteStore:
                     self._put(key, value)
             if self._unwritten >= COMMIT_EVERY:
                 self._commit()
+            self._for_commit = max(self._for_commit, self._unwritten)
 
     def _put(self, key: bytes, value: bytes) -> None:
         block = self._block_at(key)
@@ -255,12 +257,14 @@ class SqliteStore:
 
     @property
     def reserved(self) -> int:
-        return max(0, self._file.reserved - self._unwritten)
+        """A commit usually takes less than was set aside for it.  The rest stays aside, or a member that has just
+        become read-only would take a few more changes after each idle sync."""
+        return max(0, self._file.reserved - self._for_commit)
 
     def reserve(self, length: int) -> None:
         self._guard.check()
         try:
-            self._file.reserve(length + self._unwritten)
+            self._file.reserve(length + self._for_commit)
         except (StoreCorrupt, StoreFailed) as error:
             raise self._guard.fail(error) from error
 

@@ -101,6 +101,18 @@ class SqliteStoreTests(StoreContract, SynchronousTestCase):
         store = self.opened()
         self.assertEqual((self.pairs(store), store.reserved >= 4 << 20), ([], True))
 
+    def test_sync_does_not_raise_the_reserve(self) -> None:
+        """A member that is read-only for lack of reserve stays so when its tables are synced."""
+        store = self.opened()
+        store.reserve(1 << 20)
+        if not store.reserved:
+            raise SkipTest("this file system cannot allocate space in advance")
+        for value in (b"a", b"b"):
+            store.apply(Batch({b"%03d" % number: value * 1000 for number in range(100)}))
+            before = store.reserved
+            store.sync()
+            self.assertLessEqual(store.reserved, before)
+
     def test_no_allocation(self) -> None:
         """Where no space can be allocated in advance, free pages and a long journal do not count as a reserve."""
         self.patch(real, "reserve", lambda *_: None)
