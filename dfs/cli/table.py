@@ -103,6 +103,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("logout", "commands.login:LOGOUT", "Forget the saved login."),
         Row("user", "commands.user:USER", "Add users, change their rights, or revoke their keys."),
         Row("public", "commands.public:PUBLIC", "Show or change what anyone may do through S3 without a key."),
+        Row("cors", "commands.cors:CORS", "Show or change which web pages may use a bucket."),
         Row("protect", "commands.user:PROTECT", "Require a login, or open the cluster to everyone."),
         Row("disk-key", "commands.disk_key:DISK_KEY", "Make or change the key that encrypts the disks."),
         Row("key", "cluster.key:KEY", "Change the cluster key while the cluster runs."),

@@ -16,7 +16,8 @@ What these are made of:
   :mod:`~dfs.client.walk` finds those of a local folder;
 - :mod:`~dfs.client.history`, :mod:`~dfs.client.versions`: the past of folders; S3 versions and locks;
   :mod:`~dfs.client.undo` brings a moment back; :mod:`~dfs.client.times` reads times as people type them;
-- :mod:`~dfs.client.expiry`: edits the rules by which old files are deleted;
+- :mod:`~dfs.client.expiry`: edits the rules by which old files are deleted; :mod:`~dfs.client.lifecycle` reads S3's;
+- :mod:`~dfs.client.cors`: which web pages may use a bucket;
 - :mod:`~dfs.client.watch`: follows the changes of a folder;
 - :mod:`~dfs.client.mirrors`: copies of top folders in other places; :mod:`dfs.sync` does the copying;
 - :mod:`~dfs.client.s3_metadata`: the headers of an S3 object as properties, and back;
@@ -31,12 +32,17 @@ classes.
 """
 
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.protocol.messages import Locking, Retention, Schedule, Source
+from dfs.client.cors import OPEN_CORS, CorsRule
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Locking, Retention, Schedule, Source
 from dfs.protocol.values import Lock, LockMode, OwnProperty, Properties
 
 __all__ = [
+    "OPEN_CORS",
     "Client",
     "ClientOptions",
+    "CorsRule",
+    "ExpiryFilter",
+    "ExpiryRule",
     "Lock",
     "LockMode",
     "Locking",

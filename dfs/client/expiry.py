@@ -1,7 +1,7 @@
 """Editing the rules of expiry of a top folder, and what they mean for a file.  All but :func:`older_than` is pure.
 
 One prefix can have several rules, as S3 programs make them.  An edit changes only the age that it is given: it drops no
-other rule, and switches none on.
+other rule, switches none on, and changes no filter.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from itertools import count
 from attrs import evolve
 
 from dfs.client.folders import is_marker
-from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import ExpiryRule, FileInfo
+from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo
+from dfs.protocol.values import Properties
+from dfs.runtime.units import format_size
 
 
 def with_ids(rules: Sequence[ExpiryRule]) -> list[ExpiryRule]:
@@ -24,14 +26,18 @@ def with_ids(rules: Sequence[ExpiryRule]) -> list[ExpiryRule]:
 
 
 def with_expiry(
-    rules: Sequence[ExpiryRule], prefix: str, after: float | None, versions_after: float | None
+    rules: Sequence[ExpiryRule],
+    prefix: str,
+    after: float | None,
+    versions_after: float | None,
+    only: ExpiryFilter | None = None,
 ) -> list[ExpiryRule]:
-    """The rules with these ages, in seconds, for a prefix.  None keeps an age as it is."""
-    edited = with_ids(rules)
+    """The rules with these ages, in seconds, for a prefix and a filter.  None keeps an age as it is."""
+    edited, blank = with_ids(rules), ExpiryRule(prefix, 0, filter=only)
     if after is not None:
-        edited = _set(edited, prefix, lambda rule: rule.after_ms > 0, lambda rule: _with_age(rule, after))
+        edited = _set(edited, blank, lambda rule: rule.after_ms > 0, lambda rule: _with_age(rule, after))
     if versions_after is not None:
-        edited = _set(edited, prefix, _has_versions_age, lambda rule: _with_versions_age(rule, versions_after))
+        edited = _set(edited, blank, _has_versions_age, lambda rule: _with_versions_age(rule, versions_after))
     return with_ids(edited)
 
 
@@ -45,11 +51,15 @@ def with_rule_changed(
     return with_ids(edited)
 
 
-def without_expiry(rules: Sequence[ExpiryRule], prefix: str, name: str = "") -> list[ExpiryRule]:
-    """The rules without all of this prefix, or without the one of this name.  Raises FileNotFound for a name."""
+def without_expiry(
+    rules: Sequence[ExpiryRule], prefix: str, name: str = "", only: ExpiryFilter | None = None
+) -> list[ExpiryRule]:
+    """The rules without all of this prefix, or only without those of them that have this name or this filter.
+
+    Raises FileNotFound for a name."""
     left = with_ids(rules)
     if not name:
-        return [rule for rule in left if rule.prefix != prefix]
+        return [rule for rule in left if rule.prefix != prefix or only not in (None, rule.filter)]
     del left[_index(left, prefix, name)]
     return left
 
@@ -62,14 +72,17 @@ def _index(rules: Sequence[ExpiryRule], prefix: str, name: str) -> int:
 
 
 def _set(
-    rules: list[ExpiryRule], prefix: str, has: Callable[[ExpiryRule], bool], change: Callable[[ExpiryRule], ExpiryRule]
+    rules: list[ExpiryRule],
+    blank: ExpiryRule,
+    has: Callable[[ExpiryRule], bool],
+    change: Callable[[ExpiryRule], ExpiryRule],
 ) -> list[ExpiryRule]:
-    """Change every enabled rule of the prefix that has such an age, since the shortest counts.  If none has, the age
-    joins a rule that it takes nothing from, or makes a new one."""
-    own = [rule for rule in rules if rule.prefix == prefix and rule.enabled]
+    """Change every enabled rule for the same files as ``blank`` that has such an age, since the shortest counts.  If
+    none has, the age joins a rule that it takes nothing from, or makes a new one."""
+    own = [rule for rule in rules if (rule.prefix, rule.filter) == (blank.prefix, blank.filter) and rule.enabled]
     chosen = [rule for rule in own if has(rule)] or [rule for rule in own if not rule.keep_older][:1]
     if not chosen:
-        return [*rules, change(ExpiryRule(prefix, 0))]
+        return [*rules, change(blank)]
     return [change(rule) if rule in chosen else rule for rule in rules]
 
 
@@ -88,16 +101,40 @@ def _with_versions_age(rule: ExpiryRule, seconds: float) -> ExpiryRule:
     return evolve(rule, older_after_ms=age_ms, lone_markers=age_ms > 0, keep_older=rule.keep_older if age_ms else 0)
 
 
-def first_to_expire(rules: Sequence[ExpiryRule], name: str) -> ExpiryRule | None:
-    """The rule that will delete a file of this name."""
+def parse_tag(text: str) -> tuple[str, str]:
+    """Of ``KEY=VALUE``.  Raises BadRequest."""
+    key, equals, value = text.partition("=")
+    if not (key and equals):
+        raise BadRequest(f"{text!r} is not a tag", "write it as KEY=VALUE")
+    return key, value
+
+
+def describe_filter(only: ExpiryFilter) -> str:
+    """Such as "tagged kind=draft and larger than 1 MiB"."""
+    sizes = (("larger", only.larger_than), ("smaller", only.smaller_than))
+    conditions = [f"tagged {tag.key}={tag.value}" for tag in only.tags]
+    return " and ".join(conditions + [f"{word} than {format_size(size)}" for word, size in sizes if size is not None])
+
+
+def first_to_expire(
+    rules: Sequence[ExpiryRule], name: str, size: int, properties: Properties | None
+) -> ExpiryRule | None:
+    """The rule that will delete such a file."""
     covering = [rule for rule in rules if rule.enabled and rule.after_ms and name.startswith(rule.prefix)]
-    return min(covering, key=lambda rule: rule.after_ms, default=None)
+    matching = (rule for rule in covering if rule.matches(size, properties))
+    return min(matching, key=lambda rule: rule.after_ms, default=None)
 
 
-async def older_than(files: AsyncIterator[FileInfo], wall_ms: float) -> tuple[int, int]:
+async def older_than(
+    files: AsyncIterator[FileInfo], wall_ms: float, only: ExpiryFilter | None = None
+) -> tuple[int, int]:
     """The number and the bytes of the files that were stored up to this time, which a rule of expiry would delete."""
     number = size = 0
     async for info in files:
-        if info.aged_from_ms <= wall_ms and not is_marker(info):
+        if (
+            info.aged_from_ms <= wall_ms
+            and not is_marker(info)
+            and (not only or only.matches(info.size, info.properties))
+        ):
             number, size = number + 1, size + info.size
     return number, size

@@ -7,7 +7,7 @@ marker, an empty file that is named ``reports/``.
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import translate
 from functools import partial
@@ -16,9 +16,11 @@ from attrs import frozen
 from twisted.internet.task import deferLater
 
 from dfs.client.context import Context
+from dfs.client.cors import CorsRule, cors_of, with_cors
 from dfs.client.names import check_name
+from dfs.client.s3_metadata import MAX_BUCKET_TAGS, tags_of, with_tags
 from dfs.protocol import messages as m
-from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, Forbidden, UnknownRequest
+from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, Forbidden, PreconditionFailed, UnknownRequest
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
@@ -26,6 +28,7 @@ from dfs.protocol.redundancy import Scheme, best_scheme, policy_for
 from dfs.protocol.values import PIECE, Properties
 
 PAGE = 1000
+TRIES = 5  # of a change that others get in the way of
 POLL = 0.1  # seconds between two questions how far a rename is
 
 Read = Callable[[ListFiles], Awaitable[FilePage]]
@@ -152,6 +155,35 @@ class Folders:
             await self._context.mutate(
                 lambda operation: m.SetProperties(operation, name, 0, properties, former), FileInfo, repeatable=False
             )
+
+    async def cors(self, folder: str) -> tuple[CorsRule, ...]:
+        """The rules that say which web pages may use a bucket.  Raises FileNotFound."""
+        return cors_of(await self._properties(folder))
+
+    async def set_cors(self, folder: str, rules: Sequence[CorsRule]) -> None:
+        """Replace the CORS rules of a bucket.  ``OPEN_CORS`` allows every page, and ``()`` none."""
+        await self._change_properties(folder, lambda former: with_cors(former, rules))
+
+    async def tags(self, folder: str) -> dict[str, str]:
+        """The S3 tags of a bucket.  Raises FileNotFound."""
+        return dict(tags_of(await self._properties(folder)))
+
+    async def set_tags(self, folder: str, tags: Mapping[str, str]) -> None:
+        """Replace the S3 tags of a bucket."""
+        await self._change_properties(folder, lambda former: with_tags(former, list(tags.items()), MAX_BUCKET_TAGS))
+
+    async def _properties(self, folder: str) -> Properties:
+        name = under(folder)
+        if not name.strip("/") or name != top_folder(name) or not (info := await self.info(name)).exists:
+            raise FileNotFound(f"there is no bucket {folder!r}", "a bucket is a top folder; `dfs ls` lists them")
+        return info.settings.properties or Properties()
+
+    async def _change_properties(self, folder: str, change: Callable[[Properties], Properties]) -> None:
+        for _ in range(TRIES):
+            former = await self._properties(folder)
+            with suppress(PreconditionFailed):
+                return await self.set_properties(folder, change(former), former)
+        raise PreconditionFailed(f"others are changing the settings of {folder!r} at the same time", "try again")
 
     async def make(self, folder: str, properties: Properties | None = None) -> None:
         """Create an empty folder, by storing its marker.  Raises FileExists."""

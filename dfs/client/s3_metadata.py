@@ -23,6 +23,7 @@ RESERVED, S3 = "dfs.", "dfs.s3."
 KEPT = ("Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires")
 DEFAULT_TYPE = "binary/octet-stream"
 MAX_TAGS = 10
+MAX_BUCKET_TAGS = 50
 MAX_TEXT = 255  # bytes of a key, and of the content type
 SPARE_KEYS, SPARE_BYTES = 2, 192  # for the ETag and the checksum
 

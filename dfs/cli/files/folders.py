@@ -16,11 +16,11 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.errors import FileExists, FileNotFound
-from dfs.client.expiry import older_than, with_expiry, with_ids, without_expiry
+from dfs.client.errors import BadRequest, FileExists, FileNotFound
+from dfs.client.expiry import describe_filter, older_than, parse_tag, with_expiry, with_ids, without_expiry
 from dfs.client.folders import Folder, under
 from dfs.protocol.errors import Unavailable, UnknownRequest
-from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Usage
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Right, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
 
@@ -165,17 +165,18 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
     folder = under(options.folder)
     if not folder or folder.startswith("/"):
         raise UsageError("name a folder, without a / in front", "as in `dfs expire logs/ --after 30d`")
+    only = _filter(options)
     if options.dry_run:
-        return await _try_expiry(client, folder, options)
+        return await _try_expiry(client, folder, only, options)
     former = await client.folders.expiry(top_folder(folder))
     rules = with_ids(former)
     if options.never:
-        if not any(rule.prefix == folder for rule in former):
+        rules = without_expiry(former, folder, only=only)
+        if not any(rule.prefix == folder and only in (None, rule.filter) for rule in former):
             hint = f"`dfs expire {top_folder(folder)}` shows the rules"
-            raise FileNotFound(f"{folder!r} has no rule of its own", hint)
-        rules = without_expiry(former, folder)
+            raise FileNotFound(f"{folder!r} has no rule of its own{' for these files' if only else ''}", hint)
     if changes := options.after or options.versions_after:
-        rules = with_expiry(former, folder, options.after, options.versions_after)
+        rules = with_expiry(former, folder, options.after, options.versions_after, only)
     if changes or options.never:
         await client.folders.set_expiry(top_folder(folder), rules, former)
     rules = [rule for rule in rules if rule.prefix.startswith(folder) or folder.startswith(rule.prefix)]
@@ -184,6 +185,16 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
     if not rules and not options.json:
         print(f"no file of {printable(folder)} expires")
     return 0
+
+
+def _filter(options: argparse.Namespace) -> ExpiryFilter | None:
+    try:
+        only = ExpiryFilter.of(map(parse_tag, options.tag or ()), options.larger_than, options.smaller_than)
+    except BadRequest as error:
+        raise UsageError(error.message, error.hint) from None
+    if only and not (options.after or options.versions_after or options.never):
+        raise UsageError("--tag, --larger-than and --smaller-than need --after, --versions-after or --never")
+    return only
 
 
 def _sentence(rule: ExpiryRule) -> str:
@@ -197,13 +208,14 @@ def _sentence(rule: ExpiryRule) -> str:
         said.append(f"older versions are erased {age} after they were replaced{spared}")
     if rule.lone_markers:
         said.append("delete markers go with the last version")
-    return f"{printable(rule.prefix)}: {', '.join(said)}{'' if rule.enabled else ' (switched off)'}"
+    which = f"{rule.prefix}, if {describe_filter(rule.filter)}" if rule.filter else rule.prefix
+    return f"{printable(which)}: {', '.join(said)}{'' if rule.enabled else ' (switched off)'}"
 
 
-async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) -> int:
+async def _try_expiry(client: Client, folder: str, only: ExpiryFilter | None, options: argparse.Namespace) -> int:
     if not options.after:
         raise UsageError("--dry-run needs --after")
-    files, size = await older_than(client.list(folder), (time.time() - options.after) * 1000)
+    files, size = await older_than(client.list(folder), (time.time() - options.after) * 1000, only)
     _report(options, f"{count(files, 'file')} with {format_size(size)} would be deleted now", files=files, bytes=size)
     return 0
 
@@ -247,7 +259,11 @@ def _expire_flags(parser: Parser) -> None:
     change.add_argument(
         "--versions-after", type=flags.age, metavar="AGE", help="erase S3 versions this long after they were replaced"
     )
-    change.add_argument("--never", action="store_true", help="remove all rules of exactly this folder")
+    change.add_argument("--never", "--off", action="store_true", help="remove the rules of exactly this folder")
+    add = parser.add_argument
+    add("--tag", type=flags.prefix, action="append", metavar="KEY=VALUE", help="only files with all these S3 tags")
+    add("--larger-than", type=flags.size, metavar="SIZE", help="only files above this size, such as 100MiB")
+    add("--smaller-than", type=flags.size, metavar="SIZE", help="only files below this size")
     parser.add_argument("--dry-run", action="store_true", help="only count the files that would be deleted now")
 
 

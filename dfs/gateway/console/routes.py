@@ -80,6 +80,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST schedule": settings.set_schedule,
     "POST versioning": settings.set_versioning,
     "POST locking": settings.set_locking,
+    "POST cors": settings.set_cors,
     "POST expiry": settings.set_expiry,
     "POST mirror": settings.add_mirror,
     "POST remove-mirror": settings.remove_mirror,

@@ -12,8 +12,17 @@ from contextlib import suppress
 from attrs import asdict, evolve
 
 from dfs.client.admin.users import parse_rule, right_names
+from dfs.client.cors import allowing, cors_of, origins_of
 from dfs.client.errors import PermissionDenied
-from dfs.client.expiry import older_than, with_expiry, with_ids, with_rule_changed, without_expiry
+from dfs.client.expiry import (
+    describe_filter,
+    older_than,
+    parse_tag,
+    with_expiry,
+    with_ids,
+    with_rule_changed,
+    without_expiry,
+)
 from dfs.client.health.layout import Layout
 from dfs.client.health.survival import limits_of_promise, of_scheme, promise
 from dfs.client.history import milliseconds
@@ -21,7 +30,7 @@ from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Right, Rule, Usage
-from dfs.protocol.messages.folders import Locking, Schedule, top_folder
+from dfs.protocol.messages.folders import ExpiryFilter, ExpiryRule, Locking, Schedule, top_folder
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
@@ -32,8 +41,8 @@ from dfs.protocol.redundancy import (
     is_weaker,
     policy_for,
 )
-from dfs.protocol.values import LockMode
-from dfs.runtime.units import format_duration, format_size, parse_age
+from dfs.protocol.values import LockMode, Properties
+from dfs.runtime.units import format_duration, format_size, parse_age, parse_size
 
 OFFERED = [Scheme.parse(word) for word in ("4+2", "3+2", "2+2", "2+1", "3", "2", "1")]
 MAX_SCHEDULES = 4
@@ -52,6 +61,17 @@ def _age(call: Call, key: str) -> float:
     return parse_age(text) if text else 0.0
 
 
+def _optional(call: Call, key: str) -> str:
+    return call.text(key) if isinstance(call.arguments, dict) and key in call.arguments else ""
+
+
+def _filter(call: Call) -> ExpiryFilter | None:
+    """Tags are separated by commas, which S3 does not allow in them."""
+    tags, *sizes = (_optional(call, key).strip() for key in ("tags", "larger_than", "smaller_than"))
+    pairs = [parse_tag(each.strip()) for each in tags.split(",")] if tags else []
+    return ExpiryFilter.of(pairs, *(parse_size(text) if text else None for text in sizes))
+
+
 def _is_confirmed(call: Call) -> bool:
     return isinstance(call.arguments, dict) and call.arguments.get("confirmed") is True
 
@@ -61,6 +81,11 @@ def _is_confirmed(call: Call) -> bool:
 
 def _rule_documents(rules: Sequence[Rule]) -> list[Document]:
     return [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]
+
+
+def _expiry_document(rule: ExpiryRule) -> Document:
+    only = describe_filter(rule.filter) if rule.filter else ""
+    return asdict(rule) | {"keeps_only_newest": rule.keeps_only_newest, "only": only}
 
 
 def _scheme_of(policy: Policy | None) -> Scheme:
@@ -113,14 +138,15 @@ async def overview(call: Call) -> Document:
     if user.may(Right.LIST, folder):
         usage = await anext(fs.folders.usage(folder), Usage(folder, 0, 0, None))
     with suppress(PermissionDenied):
-        rules = with_ids(await fs.folders.expiry(folder))
-        expiry = [asdict(rule) | {"keeps_only_newest": rule.keeps_only_newest} for rule in rules]
-    locking, may = settings.locking, {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete")}
+        expiry = [_expiry_document(rule) for rule in with_ids(await fs.folders.expiry(folder))]
+    may = {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete", "write")}
+    locking, cors = settings.locking, cors_of(settings.properties or Properties())
     return {
         "may": {"admin": user.admin, **may},
         "usage": usage and {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota},
         "past": asdict(info.past),
         "public": _rule_documents(settings.public.rules(folder)),
+        "cors": {"rules": [asdict(rule) for rule in cors], "origins": origins_of(cors)},
         "redundancy": await _redundancy(call, folder, user.admin),
         "trash_ms": (await fs.monitor.overview()).keep_ms,
         "window_ms": settings.history.window_ms,
@@ -217,23 +243,35 @@ async def set_locking(call: Call) -> Document | None:
 
 
 async def set_expiry(call: Call) -> Document | None:
-    """As `dfs expire`, or for the one ``rule`` of that name.  Without either age it removes instead."""
+    """As `dfs expire`, or for the one ``rule`` of that name, which keeps its filter.  Without an age it removes."""
     folder, prefix = _bucket(call), call.text("prefix")
     after, versions_after = _age(call, "after"), _age(call, "versions_after")
-    name = call.text("rule") if isinstance(call.arguments, dict) and "rule" in call.arguments else ""
+    name, only = _optional(call, "rule"), _filter(call)
+    if name and only:
+        raise HttpError(400, "A rule keeps its tags and sizes. Remove it, and add another.")
     former = await call.fs.folders.expiry(folder)
     if not (after or versions_after):
-        rules = without_expiry(former, prefix, name)
+        rules = without_expiry(former, prefix, name, only)
     elif name:
         rules = with_rule_changed(former, prefix, name, after, versions_after)
+        only = next(rule.filter for rule in with_ids(former) if (rule.prefix, rule.name) == (prefix, name))
     else:
-        rules = with_expiry(former, prefix, after or None, versions_after or None)
+        rules = with_expiry(former, prefix, after or None, versions_after or None, only)
     is_off = any(rule.name == name and not rule.enabled for rule in rules)
     if after and not is_off and not _is_confirmed(call):
-        files, size = await older_than(call.fs.list(prefix), 1000 * (call.services.runtime.wall_time() - after))
+        files, size = await older_than(call.fs.list(prefix), 1000 * (call.services.runtime.wall_time() - after), only)
         if files:
             return {"ask": f"This deletes {files:,} file{'s' * (files > 1)} with {format_size(size)} right away."}
     await call.fs.folders.set_expiry(folder, rules, former)
+    return None
+
+
+async def set_cors(call: Call) -> Document | None:
+    """As `dfs cors --allow`, or without origins as `dfs cors --off`."""
+    folder, rules = _bucket(call), allowing(call.text("origins").replace(",", " ").split())
+    if origins_of(await call.fs.folders.cors(folder)) is None and not _is_confirmed(call):
+        return {"ask": "A program has set rules with their own methods or headers. This replaces all of them."}
+    await call.fs.folders.set_cors(folder, rules)
     return None
 
 

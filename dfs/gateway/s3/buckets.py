@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.client.s3_metadata import S3, with_tags
+from dfs.client.s3_metadata import MAX_BUCKET_TAGS, S3, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
 from dfs.gateway.s3.auth.signature import REGION
@@ -15,7 +15,6 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.public import canned_acl
-from dfs.gateway.s3.tags import MAX_BUCKET_TAGS
 from dfs.protocol.errors import Forbidden, UnknownRequest, UploadGone
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.history import VersionPage

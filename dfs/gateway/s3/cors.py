@@ -1,53 +1,38 @@
-"""CORS: which web pages may use a bucket.  The folder's properties keep the rules, each as a query string."""
+"""CORS: which web pages may use a bucket.  The rules are those of dfs.client.cors."""
 
 from __future__ import annotations
 
-import re
-from urllib.parse import parse_qs, urlencode
-
-from dfs.client.s3_metadata import S3, checked, header_value
+from dfs.client.cors import ELEMENTS, CorsRule, cors_of, with_cors
+from dfs.client.s3_metadata import header_value
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Bucket, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, number
 
-CORS = f"{S3}cors"
-METHODS = {"GET", "HEAD", "PUT", "POST", "DELETE"}
-FIELDS = ("ID", "AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader", "MaxAgeSeconds")
-
-
-def _rules(bucket: Bucket) -> list[dict[str, list[str]]]:
-    rules = map(parse_qs, bucket.properties.get(CORS).split())
-    return [{name: rule.get(name, []) for name in FIELDS} for rule in rules]
-
 
 async def get(call: Call) -> Response:
-    if not (rules := _rules(await call.own_bucket())):
+    if not (rules := cors_of((await call.own_bucket()).properties)):
         raise S3Error("NoSuchCORSConfiguration", "the bucket has no CORS rules")
-    return answer("CORSConfiguration", {"CORSRule": rules})
+    return answer("CORSConfiguration", {"CORSRule": [rule.elements() for rule in rules]})
 
 
 async def put(call: Call) -> Response:
-    given = (await call.document()).findall("CORSRule")
-    rules = [{name: [(each.text or "").strip() for each in rule.findall(name)] for name in FIELDS} for rule in given]
-    if not rules or not all(rule["AllowedOrigin"] and set() < set(rule["AllowedMethod"]) <= METHODS for rule in rules):
-        raise S3Error("MalformedXML", f"each rule needs an origin, and methods out of {', '.join(sorted(METHODS))}")
-    for rule in rules:
-        for age in rule["MaxAgeSeconds"]:
-            number(age, "MaxAgeSeconds")
-    text = " ".join(urlencode(rule, doseq=True, safe=":/*") for rule in rules)
-    await call.change_properties(lambda former: checked(former.changed({CORS: text})))
+    document = await call.document()
+    for age in document.iter("MaxAgeSeconds"):
+        number(age.text, "MaxAgeSeconds")
+    rules = [
+        CorsRule.from_elements({tag: [(each.text or "").strip() for each in rule.findall(tag)] for tag in ELEMENTS})
+        for rule in document.findall("CORSRule")
+    ]
+    if not rules:
+        raise S3Error("MalformedXML", "give at least one CORSRule")
+    await call.change_properties(lambda former: with_cors(former, rules))
     return Response()
 
 
 async def delete(call: Call) -> Response:
-    await call.change_properties(lambda former: former.changed({CORS: None}))
+    await call.change_properties(lambda former: with_cors(former, ()))
     return Response(204)
-
-
-def _allows(patterns: list[str], text: str) -> bool:
-    """A pattern may have one ``*``."""
-    return any(re.fullmatch(".*".join(map(re.escape, each.split("*", 1))), text, re.IGNORECASE) for each in patterns)
 
 
 def headers_for(request: Request, bucket: Bucket) -> dict[str, str]:
@@ -55,17 +40,15 @@ def headers_for(request: Request, bucket: Bucket) -> dict[str, str]:
     origin = request.headers["origin"]
     method = request.headers.get("access-control-request-method", request.method)
     wanted = request.headers.get("access-control-request-headers", "").replace(",", " ").split()
-    for rule in _rules(bucket):
-        if method not in rule["AllowedMethod"] or not _allows(rule["AllowedOrigin"], origin):
-            continue
-        if all(_allows(rule["AllowedHeader"], name) for name in wanted):
+    for rule in cors_of(bucket.properties):
+        if rule.allows(origin, method, wanted):
             headers = {
-                "Access-Control-Allow-Origin": "*" if "*" in rule["AllowedOrigin"] else origin,
-                "Access-Control-Allow-Credentials": "" if "*" in rule["AllowedOrigin"] else "true",
+                "Access-Control-Allow-Origin": "*" if "*" in rule.origins else origin,
+                "Access-Control-Allow-Credentials": "" if "*" in rule.origins else "true",
                 "Access-Control-Allow-Methods": method,
                 "Access-Control-Allow-Headers": ", ".join(wanted),
-                "Access-Control-Expose-Headers": ", ".join(dict.fromkeys(["ETag", *rule["ExposeHeader"]])),
-                "Access-Control-Max-Age": "".join(rule["MaxAgeSeconds"][:1]),
+                "Access-Control-Expose-Headers": ", ".join(dict.fromkeys(["ETag", *rule.exposed])),
+                "Access-Control-Max-Age": "" if rule.max_age is None else str(rule.max_age),
             }
             return {name: header_value(value) for name, value in headers.items() if value}
     return {}

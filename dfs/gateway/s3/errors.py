@@ -5,6 +5,8 @@ SDKs repeat a request after 500 and 503, so whatever would fail again has anothe
 
 from __future__ import annotations
 
+from dfs.client.cors import BadCorsRule
+from dfs.client.lifecycle import BadRuleValue, MalformedRule, UnsupportedRule
 from dfs.client.s3_metadata import BadTags, MetadataTooLarge, ReservedKey
 from dfs.protocol import errors as dfs
 
@@ -46,6 +48,10 @@ STATUS = {
 """Every other code has the status 400."""
 
 CODES: dict[type[Exception], str] = {
+    BadCorsRule: "MalformedXML",
+    BadRuleValue: "InvalidArgument",
+    MalformedRule: "MalformedXML",
+    UnsupportedRule: "NotImplemented",
     BadTags: "InvalidTag",
     MetadataTooLarge: "MetadataTooLarge",
     ReservedKey: "InvalidArgument",

@@ -1,7 +1,4 @@
-"""Lifecycle rules: the rules of expiry that `dfs expire` sets too.
-
-A rule with an element that is not known here is refused.  To ignore a filter would delete more than was asked for.
-"""
+"""Lifecycle rules: the rules of expiry that `dfs expire` sets too.  dfs.client.lifecycle reads them."""
 
 from __future__ import annotations
 
@@ -9,50 +6,27 @@ from collections.abc import Sequence
 from email.utils import formatdate
 from typing import Any
 from urllib.parse import quote
-from xml.etree.ElementTree import Element
 
 from dfs.client.expiry import first_to_expire, with_ids
+from dfs.client.lifecycle import ABORT, DAY_MS, KEPT, LARGER, MARKERS, OLDER, SMALLER, rule_from_xml
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
-from dfs.gateway.s3.errors import S3Error, number
+from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages import ExpiryRule
-from dfs.protocol.messages.folders import MAX_RULES, NO_AGE_MS
-from dfs.protocol.values import LAST_DATE_MS
-
-DAY_MS = 86_400_000
-MAX_DAYS = 1_000_000
-MAX_KEPT = 100  # older versions that a rule spares
-ABORT = "AbortIncompleteMultipartUpload"
-OLDER, KEPT, MARKERS = "NoncurrentVersionExpiration", "NewerNoncurrentVersions", "ExpiredObjectDeleteMarker"
-KNOWN = {
-    "Rule", "ID", "Status", "Prefix", "Filter", "And", "Expiration", "Days", ABORT, "DaysAfterInitiation", OLDER,
-    "NoncurrentDays", KEPT, MARKERS,
-}  # fmt: skip
+from dfs.protocol.messages.folders import MAX_RULES
+from dfs.protocol.values import LAST_DATE_MS, Properties
 
 
-def _parse(rule: Element, folder: str) -> ExpiryRule:
-    if unknown := {each.tag for each in rule.iter()} - KNOWN:
-        raise S3Error("NotImplemented", f"rules go by prefix and age in days, not by {', '.join(sorted(unknown))}")
-    name, status = rule.findtext("ID", ""), rule.findtext("Status")
-    prefixes = {each.text for each in rule.iter("Prefix") if each.text}
-    if status not in ("Enabled", "Disabled") or len(prefixes) > 1:
-        raise S3Error("MalformedXML", "a rule has the Status Enabled or Disabled, and at most one Prefix")
-    if len(name.encode()) > 255:
-        raise S3Error("InvalidArgument", "the ID of a rule has at most 255 bytes")
-    files, uploads, older = (
-        0 if (days := rule.findtext(path)) is None else DAY_MS * number(days, path, 1, MAX_DAYS)
-        for path in ("Expiration/Days", f"{ABORT}/DaysAfterInitiation", f"{OLDER}/NoncurrentDays")
-    )
-    kept = number(rule.findtext(f"{OLDER}/{KEPT}", "0"), KEPT, 0, MAX_KEPT)
-    markers = rule.findtext(f"Expiration/{MARKERS}", "false").strip()
-    if markers not in ("true", "false"):
-        raise S3Error("MalformedXML", f"{MARKERS} is true or false")
-    prefix, older = folder + "".join(prefixes), older or (NO_AGE_MS if kept else 0)
-    parsed = ExpiryRule(prefix, files, uploads, name, status == "Enabled", older, kept, markers == "true")
-    if not parsed.has_action:
-        raise S3Error("InvalidRequest", f"a rule needs at least one action: Expiration, {OLDER} or {ABORT}")
-    return parsed
+def _describe_filter(rule: ExpiryRule, folder: str) -> dict[str, Any]:
+    """S3 has one condition stand alone, and several in an And."""
+    prefix, only = rule.prefix.removeprefix(folder), rule.filter
+    if only is None:
+        return {"Prefix": prefix}
+    tags = [{"Key": tag.key, "Value": tag.value} for tag in only.tags]
+    conditions = {"Prefix": prefix or None, "Tag": tags, LARGER: only.larger_than, SMALLER: only.smaller_than}
+    count = len(tags) + sum(conditions[name] is not None for name in ("Prefix", LARGER, SMALLER))
+    return {"And": conditions} if count > 1 else conditions
 
 
 def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
@@ -62,7 +36,7 @@ def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
     versions = {"NoncurrentDays": None if rule.keeps_only_newest else older, KEPT: rule.keep_older or None}
     return {
         "ID": rule.name,
-        "Filter": {"Prefix": rule.prefix.removeprefix(folder)},
+        "Filter": _describe_filter(rule, folder),
         "Status": "Enabled" if rule.enabled else "Disabled",
         "Expiration": expiration if files or rule.lone_markers else None,
         OLDER: versions if older else None,
@@ -78,9 +52,11 @@ async def rules_shown(call: Call) -> Sequence[ExpiryRule]:
     return await call.buckets.rules(call.bucket)
 
 
-def header(rules: Sequence[ExpiryRule], name: str, aged_from_ms: int) -> dict[str, str]:
+def header(
+    rules: Sequence[ExpiryRule], name: str, size: int, properties: Properties | None, aged_from_ms: int
+) -> dict[str, str]:
     """Says when the object will be deleted, and by which rule.  The marker of a folder never is."""
-    if (rule := first_to_expire(rules, name)) is None or name.endswith("/"):
+    if (rule := first_to_expire(rules, name, size, properties)) is None or name.endswith("/"):
         return {}
     date = formatdate(min(aged_from_ms + rule.after_ms, LAST_DATE_MS) // 1000, usegmt=True)
     rule_id = quote(rule.name, safe="")
@@ -96,7 +72,7 @@ async def get(call: Call) -> Response:
 
 async def put(call: Call) -> Response:
     await call.buckets.get(call.bucket)
-    rules = [_parse(rule, call.folder) for rule in (await call.document()).findall("Rule")]
+    rules = [rule_from_xml(rule, call.folder) for rule in (await call.document()).findall("Rule")]
     names = [rule.name for rule in rules if rule.name]
     if not 1 <= len(rules) <= MAX_RULES or len(set(names)) < len(names):
         raise S3Error("InvalidArgument", f"give 1 to {MAX_RULES} rules with different IDs")

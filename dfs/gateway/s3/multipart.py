@@ -131,7 +131,8 @@ async def complete(call: Call) -> Response:
         raise S3Error("NoSuchUpload", "the upload was completed with other parts")
     result = {"Location": call.location, "Bucket": call.bucket, "Key": call.key, "ETag": f'"{etag}"'}
     result |= checksums.as_elements(checksums.stored(info.properties))
-    headers = versions.id_header(info.version_id) | lifecycle.header(rules, info.name, info.aged_from_ms)
+    headers = versions.id_header(info.version_id)
+    headers |= lifecycle.header(rules, info.name, info.size, info.properties, info.aged_from_ms)
     return answer("CompleteMultipartUploadResult", result, headers)
 
 

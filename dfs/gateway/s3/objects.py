@@ -40,15 +40,16 @@ async def put_object(call: Call) -> Response:
     lock, bucket = locks.from_headers(call), await call.buckets.get(call.bucket, cached=True)
     version = await conditions.replaceable(call.fs, call.name, call.headers)
     began_ms = int(1000 * call.services.runtime.wall_time())
-    headers = lifecycle.header(await lifecycle.rules_shown(call), call.name, began_ms)
-    headers |= versions.id_header(await _store(call, bucket, payload, version, properties, lock))
+    rules = await lifecycle.rules_shown(call)
+    version_id, size = await _store(call, bucket, payload, version, properties, lock)
+    headers = versions.id_header(version_id) | lifecycle.header(rules, call.name, size, properties, began_ms)
     return Response(headers=headers | {"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
 
 async def _store(
     call: Call, bucket: Bucket, payload: Payload, version: int, properties: Properties, lock: Lock | None
-) -> int:
-    """Returns the version id that the object got."""
+) -> tuple[int, int]:
+    """Returns the version id that the object got, and its size."""
     stored = await call.fs.upload(
         await payload.source(call.services.config.chunk_size),
         call.name,
@@ -58,7 +59,7 @@ async def _store(
         properties=LateProperties(properties, payload.describe),
         lock=lock,
     )
-    return await versions.id_of_upload(call, bucket, stored.file_id)
+    return await versions.id_of_upload(call, bucket, stored.file_id), stored.size
 
 
 async def get_object(call: Call) -> Response:
@@ -71,7 +72,8 @@ async def get_object(call: Call) -> Response:
         ahead = max(1, min(MOST_AHEAD, CHUNKS_AHEAD // call.services.in_flight))
         file = await call.reader.open(call.name, parallel=ahead, offset=first or 0, length=hint)
         info = file.info
-    headers = _headers(call, info) | lifecycle.header(await lifecycle.rules_shown(call), call.name, info.aged_from_ms)
+    rules = await lifecycle.rules_shown(call)
+    headers = _headers(call, info) | lifecycle.header(rules, call.name, info.size, info.properties, info.aged_from_ms)
     if not conditions.is_wanted(call.headers, info):
         return Response(304, {name: headers[name] for name in NOT_MODIFIED if name in headers})
     wanted = conditions.wanted_range(call.headers, info)
@@ -226,7 +228,7 @@ async def copy_object(call: Call) -> Response:
         raise
     result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.last_change_ms)}
     headers = versions.id_header(info.version_id) | source_header(source, whole)
-    headers |= lifecycle.header(rules, call.name, info.last_change_ms)
+    headers |= lifecycle.header(rules, call.name, info.size, properties, info.last_change_ms)
     return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)), headers)
 
 
@@ -249,6 +251,6 @@ async def _store_again(
     signature, threads = evolve(call.sender.signature, payload=UNSIGNED), call.services.runtime.threads
     payload = Payload(request, signature, b"", threads, None, algorithm)
     bucket = await call.buckets.get(call.bucket, cached=True)
-    version_id = await _store(call, bucket, payload, version, properties, lock)
+    version_id, _ = await _store(call, bucket, payload, version, properties, lock)
     now_ms = int(1000 * call.services.runtime.wall_time())
     return evolve(file.info, properties=payload.describe(properties), version_id=version_id, changed_ms=now_ms)

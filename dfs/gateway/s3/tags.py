@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
-from dfs.client.s3_metadata import MAX_TAGS, properties_of, tags_of, with_tags
+from dfs.client.s3_metadata import MAX_BUCKET_TAGS, MAX_TAGS, properties_of, tags_of, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.versions import id_header
-
-MAX_BUCKET_TAGS = 50
 
 
 async def get(call: Call) -> Response:

@@ -12,6 +12,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client import lifecycle as client_lifecycle
 from dfs.gateway.console.routes import API
 from dfs.gateway.s3 import lifecycle
 from dfs.gateway.server import Gateway
@@ -59,7 +60,8 @@ class GatewayCase(SynchronousTestCase):
     def pass_hours(self, hours):
         """For lifecycle rules that are put from now on, an hour has two seconds.  They count in cluster time, which no
         wall clock can move."""
-        self.patch(lifecycle, "DAY_MS", 48_000)
+        for module in (lifecycle, client_lifecycle):
+            self.patch(module, "DAY_MS", 48_000)
         self.cluster.world.clock.advance(2 * hours)
 
     def boto(self, keys, **options):

@@ -2,11 +2,16 @@
 
 from email.utils import formatdate
 
+from attrs import evolve
+
+from dfs.client.errors import BadRequest
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
-from dfs.protocol.messages import ExpiryRule, Right, Rule
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Right, Rule
 from dfs.simulation.cluster.cluster import ClusterSettings
 
 HOUR = 3600
+DRAFT = {"Key": "kind", "Value": "draft"}
+DRAFTS = ExpiryFilter.of([("kind", "draft")])
 
 
 class LifecycleTests(GatewayCase):
@@ -95,3 +100,80 @@ class RuleTests(GatewayCase):
             self.assertNotIn("Expiration", s3.put_object(**BOX, Key=key))
         self.cluster.run(self.fs.users.set_public("box/", Right.READ))
         self.assertIsNone(self.ask("GET", "/box/logs/a").getheader("x-amz-expiration"))
+
+    def test_filters_come_back(self):
+        """As they were put."""
+        whole = {"Prefix": "p", "Tags": [{"Key": "a", "Value": ""}, DRAFT], "ObjectSizeLessThan": 9}
+        filters = [{"Tag": DRAFT}, {"ObjectSizeGreaterThan": 0}, {"And": whole}, {"And": {"Tags": whole["Tags"]}}]
+        self.assertEqual(self.put_rules(*({"Filter": each, "Expiration": {"Days": 1}} for each in filters)), "")
+        self.assertEqual([rule["Filter"] for rule in self.rules()], filters)
+
+    def test_header_obeys_filters(self):
+        """In each kind of answer, and after a change of tags."""
+        s3, name, tagged = self.s3, {**BOX, "Key": "a"}, {"Tagging": "kind=draft&more=1"}
+        only = {"Tags": [DRAFT], "ObjectSizeGreaterThan": 1, "ObjectSizeLessThan": 3}
+        self.put_rules({"Filter": {"And": only}, "Expiration": {"Days": 1}})
+        for body, tags in (b"x", tagged), (b"xxx", tagged), (b"xx", {"Tagging": "kind=final"}), (b"xx", tagged):
+            parts = {**name, "UploadId": s3.create_multipart_upload(**name, **tags)["UploadId"]}
+            listed = [{"PartNumber": 1, "ETag": s3.upload_part(**parts, PartNumber=1, Body=body)["ETag"]}]
+            answers = [
+                s3.complete_multipart_upload(**parts, MultipartUpload={"Parts": listed}),
+                s3.put_object(**name, Body=body, **tags),
+                s3.copy_object(**BOX, Key="b", CopySource="box/a"),
+                s3.get_object(**name),
+            ]
+            self.assertEqual(["Expiration" in each for each in answers], [(body, tags) == (b"xx", tagged)] * 4)
+        s3.delete_object_tagging(**name)
+        self.assertNotIn("Expiration", s3.head_object(**name))
+
+    def test_tags_change(self):
+        """A file or a version that loses its tag stays.  One that gets it when it is old already goes."""
+        s3, advance = self.s3, self.cluster.world.clock.advance
+        s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
+        rules = [
+            ExpiryRule("box/f", 20_000, filter=DRAFTS),
+            ExpiryRule("box/v", 0, older_after_ms=20_000, filter=DRAFTS),
+        ]
+        self.cluster.run(self.fs.folders.set_expiry("box/", rules))
+        keys = ("f-draft", "f-kept", "v", "v", "v")
+        ids = [s3.put_object(**BOX, Key=key, Body=b"x", Tagging="kind=draft")["VersionId"] for key in keys]
+        kept = [{**BOX, "Key": "f-kept"}, {**BOX, "Key": "v", "VersionId": ids[2]}]
+
+        def left():
+            versions = s3.list_object_versions(**BOX)["Versions"]
+            return sorted(ids.index(each["VersionId"]) for each in versions if each["IsLatest"] or each["Key"] == "v")
+
+        advance(10)
+        for each in kept:
+            s3.delete_object_tagging(**each)
+        advance(40)
+        self.assertEqual(left(), [1, 2, 4])
+        for each in kept:
+            s3.put_object_tagging(**each, Tagging={"TagSet": [DRAFT]})
+        advance(15)
+        self.assertEqual(left(), [4])
+
+    def test_older_client(self):
+        """It sees no rule without its filter, and cannot write back what it sees."""
+        run, older, plain = self.cluster.run, self.cluster.client().files, ExpiryRule("box/tmp/", 1000)
+        caller = older._context.caller._caller
+        caller.identity = evolve(caller.identity, level=5)
+        run(older.folders.set_expiry("box", [plain]))
+        run(self.fs.folders.set_expiry("box", [ExpiryRule("box/", 1000, filter=DRAFTS), plain], [plain]))
+        self.assertEqual(run(older.folders.expiry("box")), (plain,))
+        self.assertIn("upgrade", self.assertRaises(BadRequest, run, older.folders.set_expiry("box", [plain])).message)
+
+    def test_edits_keep_filters_apart(self):
+        """An age for all files does not change the rule for some, nor the reverse.  Only matching files are counted."""
+        call = self.console(self.user("owner", Rule("box/", Right.LIST | Right.DELETE)))
+        self.s3.put_object(**BOX, Key="untagged")
+        self.cluster.world.clock.advance(5)
+
+        def edit(after, **more):
+            call("POST expiry", {"folder": "box/", "prefix": "box/", "after": after, "versions_after": "", **more})
+            return [(rule.after_ms // 1000, rule.filter) for rule in self.cluster.run(self.fs.folders.expiry("box"))]
+
+        self.assertEqual(edit("1s", tags="kind=draft"), [(1, DRAFTS)])
+        self.assertEqual(edit("1h"), [(1, DRAFTS), (HOUR, None)])
+        self.assertEqual(edit("2s", rule="rule-1"), [(2, DRAFTS), (HOUR, None)])
+        self.assertEqual(edit("", tags="kind=draft"), [(HOUR, None)])

@@ -615,11 +615,13 @@ class ExpireFiles:
 
 @frozen
 class OldVersion:
-    """``changed_ms`` tells one null version from the next."""
+    """``changed_ms`` tells one null version from the next.  If it is too old by a rule with a filter, ``rule`` is the
+    index of that rule."""
 
     name: Name
     version_id: U64
     changed_ms: U64
+    rule: Annotated[U8 | None, Since(6)] = None
 
 
 @frozen

@@ -69,7 +69,11 @@ async def _expire(leader: Leader, folder: str, names: list[str]) -> list[Version
 
 
 async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[VersionLook]) -> None:
-    old = [OldVersion(each.name, each.version_id, each.changed_ms) for look in looks for each in look.old]
+    old = [
+        OldVersion(each.name, each.version_id, each.changed_ms, rules.rules.index(rule) if rule else None)
+        for look in looks
+        for each, rule in look.old
+    ]
     for look in looks:
         look.old = []
     for first in range(0, len(old), MAX_TOGETHER):

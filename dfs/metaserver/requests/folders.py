@@ -13,7 +13,9 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import expiry, folders
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.folders import FILTER_LEVEL, PastUsage
 
 
 class FolderRequests:
@@ -68,12 +70,20 @@ class FolderRequests:
         await leader.run("usage")
         return await self._database.propose(request, m.Done)
 
-    async def expiry(self, request: m.GetExpiry) -> m.Expiry:
+    async def expiry(self, peer: PeerInfo, request: m.GetExpiry) -> m.Expiry:
+        """An older peer would get a rule without its filter, so it does not get that rule.  A refusal would stop its
+        mirrors."""
         self._leading()
-        return await self._database.read(expiry.get_expiry, request.folder)
+        found = await self._database.read(expiry.get_expiry, request.folder)
+        return m.Expiry(tuple(rule for rule in found.rules if rule.filter is None or peer.level >= FILTER_LEVEL))
 
-    async def set_expiry(self, request: m.SetExpiry) -> m.Done:
+    async def set_expiry(self, peer: PeerInfo, request: m.SetExpiry) -> m.Done:
+        """An older peer may not replace rules that it cannot see."""
         leader = self._leading()
+        if peer.level < FILTER_LEVEL:
+            found = await self._database.read(expiry.get_expiry, request.folder)
+            if any(rule.filter for rule in found.rules):
+                raise BadRequest("the folder has rules by tag or size; upgrade this client or gateway to change them")
         command = filled(commands.SetExpiry, request, wall_ms=self._services.wall_ms())
         done = await self._database.propose(command, m.Done)
         leader.wake("expired files")

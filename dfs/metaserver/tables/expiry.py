@@ -113,8 +113,14 @@ def is_marker(file: FileRecord) -> bool:
     return file.name.endswith("/") and not file.size
 
 
+def lifetime_ms(rules: Sequence[ExpiryRule], file: FileRecord) -> int:
+    """The age at which a file expires by the rules for its name; 0 is never."""
+    ages = (rule.after_ms for rule in rules if rule.after_ms and rule.matches(file.size, file.properties))
+    return 0 if is_marker(file) else min(ages, default=0)
+
+
 def is_expired(expiry: Expiry, file: FileRecord, age_ms: int) -> bool:
-    return not is_marker(file) and any(0 < rule.after_ms <= age_ms for rule in rules_for(expiry, file.name))
+    return 0 < lifetime_ms(rules_for(expiry, file.name), file) <= age_ms
 
 
 def expired_files(store: IKeyValueStore, expiry: Expiry, names: Sequence[str], now_ms: int) -> tuple[int, ...]:
@@ -133,20 +139,25 @@ def expired_files(store: IKeyValueStore, expiry: Expiry, names: Sequence[str], n
 # ---- versions
 
 
+def covers(rule: ExpiryRule, older: Version) -> bool:
+    """Whether an older version passes the rule's filter.  A delete marker passes none."""
+    return rule.filter is None if older.info is None else rule.matches(older.info.size, older.info.properties)
+
+
 @define
 class VersionLook:
     """A look at all versions of one name, the newest first, a page at a time.
 
     :ivar index: the log entry as of which it began.
     :ivar due_ms: when the first of those that were seen expires, or may be tried again; None: never.
-    :ivar old: those of the last page that are too old.
+    :ivar old: those of the last page that are too old, each with its rule if that holds only while its filter matches.
     :ivar newer: the last that was seen, with its stamp.  ``rank`` is its place among the older versions.
     """
 
     name: str
     index: int | None = None
     due_ms: int | None = None
-    old: list[Version] = field(factory=list)
+    old: list[tuple[Version, ExpiryRule | None]] = field(factory=list)
     newer: tuple[Version, int] | None = None
     rank: int = 0
     is_over: bool = False
@@ -161,26 +172,26 @@ class VersionLook:
         for version, stamp in page:
             if self.newer is not None:
                 self.rank += 1
-                ages = [rule.older_after_ms for rule in rules if rule.older_after_ms and self.rank > rule.keep_older]
-                self._judge(store, version, self.newer[1], ages, now_ms)
+                own = (r for r in rules if r.older_after_ms and self.rank > r.keep_older and covers(r, version))
+                rule = min(own, key=lambda rule: rule.older_after_ms, default=None)
+                if rule and self._judge(store, version, self.newer[1], rule.older_after_ms) <= now_ms:
+                    self.old.append((version, rule if rule.filter else None))
             self.newer = version, stamp
         self.is_over = len(page) < PAGE
         if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
             ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
-            self._judge(store, *self.newer, ages, now_ms)
+            if ages and self._judge(store, *self.newer, min(ages)) <= now_ms:
+                self.old.append((self.newer[0], None))
 
-    def _judge(self, store: IKeyValueStore, version: Version, since: int, ages: list[int], now_ms: int) -> None:
-        """A version under a legal hold is looked at again when its lock is changed."""
-        if not ages:
-            return
-        due_ms, lock = since // 1000 + min(ages), version.info and version.info.spec and version.info.spec.lock
+    def _judge(self, store: IKeyValueStore, version: Version, since: int, age_ms: int) -> int:
+        """Note when it expires, and return that.  One under a legal hold is looked at again when its lock changes."""
+        due_ms, lock = since // 1000 + age_ms, version.info and version.info.spec and version.info.spec.lock
         if lock and version.info:
             if lock.legal_hold:
-                return
+                return NEVER
             due_ms = max(due_ms, _unlocked_ms(store, version.info.file_id))
-        if due_ms <= now_ms:
-            self.old.append(version)
         self.due_ms = min(due_ms, NEVER if self.due_ms is None else self.due_ms)
+        return due_ms
 
 
 def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:

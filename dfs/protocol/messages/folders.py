@@ -6,17 +6,22 @@ A folder's name ends in ``/``.  A top folder has no other ``/``; the top folder 
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
 from dfs.protocol.redundancy import Policy
-from dfs.protocol.values import LockMode, Name, Properties
+from dfs.protocol.values import TAG, LockMode, Name, OwnProperty, Properties
 
 MAX_RULES = 100  # of one top folder
+MAX_FILTER_TAGS = 10  # of one rule; a file has no more
+MAX_FILTER_BYTES = 32 << 10  # of the tags in all rules of a top folder, so that the rules fit into a message twice
+FILTER_LEVEL = 6  # the feature level that knows ExpiryFilter
 NO_AGE_MS = 1  # the least ``older_after_ms`` of a rule, since 0 is never
 MAX_REMOVALS = 8  # of one top folder, whose settings are kept
 
@@ -223,12 +228,51 @@ class SetQuota:
 
 
 @record
+class ExpiryFilter:
+    """The files that have all these S3 tags, and whose size lies strictly between these numbers of bytes."""
+
+    tags: Annotated[tuple[OwnProperty, ...], AtMost(MAX_FILTER_TAGS)] = ()
+    larger_than: U64 | None = None
+    smaller_than: U64 | None = None
+
+    @staticmethod
+    def of(
+        tags: Iterable[tuple[str, str]] = (), larger_than: int | None = None, smaller_than: int | None = None
+    ) -> ExpiryFilter | None:
+        """From pairs of key and value in any order.  None if there is no condition.  Raises BadRequest."""
+        made = ExpiryFilter(tuple(OwnProperty(*tag) for tag in sorted(tags)), larger_than, smaller_than)
+        made.check()
+        return None if made == ExpiryFilter() else made
+
+    def check(self) -> None:
+        """Raises BadRequest if no file could match."""
+        if not len({tag.key for tag in self.tags}) == len(self.tags) <= MAX_FILTER_TAGS:
+            raise BadRequest(f"a rule has up to {MAX_FILTER_TAGS} tags, with different keys")
+        for tag in self.tags:
+            if not 0 < len(tag.key) <= 128 or len(tag.key.encode()) > 255 or len(tag.value) > 256:
+                raise BadRequest("the key of a tag has 1 to 128 characters, and its value up to 256")
+        if self.smaller_than is not None and self.smaller_than <= (self.larger_than or 0):
+            raise BadRequest("no file has such a size: the upper limit must be above the lower one, and above 0")
+
+    def matches(self, size: int, properties: Properties | None) -> bool:
+        own = properties.own if properties else ()
+        return (
+            (self.larger_than is None or size > self.larger_than)
+            and (self.smaller_than is None or size < self.smaller_than)
+            and all(OwnProperty(TAG + tag.key, tag.value) in own for tag in self.tags)
+        )
+
+
+@record
 class ExpiryRule:
     """Files whose names begin with ``prefix`` are deleted ``after_ms`` after they were stored, and multipart uploads
     are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the rule's ID in S3.
 
     An older version is erased ``older_after_ms`` after it was replaced, unless it is among the newest ``keep_older``
-    of them.  With ``lone_markers`` a delete marker goes when it is the only version left."""
+    of them.  With ``lone_markers`` a delete marker goes when it is the only version left.
+
+    With a ``filter`` only the files and versions that match it expire.  A delete marker has neither tags nor a size, so
+    such a rule erases one only when it is the last version."""
 
     prefix: Name
     after_ms: U64
@@ -238,6 +282,18 @@ class ExpiryRule:
     older_after_ms: Annotated[U64, Since(5)] = 0
     keep_older: Annotated[U16, Since(5)] = 0
     lone_markers: Annotated[bool, Since(5)] = False
+    filter: Annotated[ExpiryFilter | None, Since(6)] = None
+
+    def check(self) -> None:
+        """Raises BadRequest."""
+        if self.filter is not None:
+            self.filter.check()
+            if self.uploads_after_ms:
+                raise BadRequest("a rule with tags or sizes cannot abort uploads; make that a rule of its own")
+
+    def matches(self, size: int, properties: Properties | None) -> bool:
+        """Whether such a file passes the filter."""
+        return self.filter is None or self.filter.matches(size, properties)
 
     @property
     def has_action(self) -> bool:

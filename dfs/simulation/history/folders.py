@@ -17,11 +17,16 @@ EXPIRING = f"{FREE}old/"
 
 @frozen
 class Tree:
-    """Names with their sizes, the quota of LIMITED, and whether a rule covers EXPIRING."""
+    """Names with their sizes, the quota of LIMITED, and whether a rule covers EXPIRING.
+
+    That rule may spare the files up to a size, and those without a tag.  A size tells one file from all others."""
 
     files: frozenset[tuple[str, int]] = frozenset()
     quota: int | None = None
     expires: bool = False
+    spared_size: int = 0
+    needs_tag: bool = False
+    tagged: frozenset[int] = frozenset()
 
     def put(self, name: str, size: int) -> Outcome:
         after = self._with(name, size)
@@ -30,6 +35,11 @@ class Tree:
 
     def delete(self, name: str) -> Outcome:
         return (None, self._without(name)) if name in dict(self.files) else (FileNotFound, self)
+
+    def tag(self, name: str, is_on: bool) -> Outcome:
+        if (size := dict(self.files).get(name)) is None:
+            return FileNotFound, self
+        return None, evolve(self, tagged=self.tagged | {size} if is_on else self.tagged - {size})
 
     def make(self, folder: str) -> Outcome:
         return (FileExists, self) if folder in dict(self.files) else self.put(folder, 0)
@@ -57,6 +67,8 @@ class Tree:
 
     def expired(self, size: int) -> Tree:
         """Without the file of this size, if the rule covers it."""
+        if size <= self.spared_size or (self.needs_tag and size not in self.tagged):
+            return self
         old = {each for each in self.files if self.expires and each[0].startswith(EXPIRING) and each[1] == size}
         return evolve(self, files=self.files - old) if old else self
 

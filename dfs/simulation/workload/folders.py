@@ -13,7 +13,8 @@ from dfs.client import Client
 from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError, FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
 from dfs.metaserver.tables.folders import STEP
-from dfs.protocol.messages import ExpiryRule, FilePage, ListFiles, Usage
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FilePage, ListFiles, Usage
+from dfs.protocol.values import TAG, Properties
 from dfs.simulation.history.folders import EXPIRING, FREE, LIMITED, Outcome, Tree
 from dfs.simulation.history.versions import CHANGING, VersionHistory
 from dfs.simulation.workload.changes import Act, always
@@ -43,7 +44,7 @@ class FolderChanges:
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
         acts = [self.put] * 3 + [self.unlink, self.mkdir, self.rmdir, self.move, self.usage, self.quota, self.expiry]
-        return self.move_large if dice.chance(0.04) else dice.pick(acts), dice.pick(FOLDERS)
+        return self.move_large if dice.chance(0.04) else dice.pick([*acts, self.tag]), dice.pick(FOLDERS)
 
     async def read(self, files: Client, name: str) -> None:
 
@@ -82,6 +83,11 @@ class FolderChanges:
         name = folder + dice.pick(FILES)
         await self._record(f"delete {name}", files.delete(name), lambda tree: tree.delete(name))
 
+    async def tag(self, files: Client, dice: Dice, folder: str) -> None:
+        name, is_on = dice.pick([folder, EXPIRING]) + dice.pick(FILES), dice.chance(0.6)
+        tagging = files.set_properties(name, Properties().changed({f"{TAG}old": "yes" if is_on else "no"}))
+        await self._record(f"tag {name} {is_on}", tagging, lambda tree: tree.tag(name, is_on))
+
     async def mkdir(self, files: Client, dice: Dice, folder: str) -> None:
         await self._record(f"mkdir {folder}", files.folders.make(folder), lambda tree: tree.make(folder))
 
@@ -108,9 +114,14 @@ class FolderChanges:
         await self._record(f"quota {quota}", setting, lambda tree: (None, evolve(tree, quota=quota)))
 
     async def expiry(self, files: Client, dice: Dice, folder: str) -> None:
-        expires = dice.chance(0.5)
-        setting = files.folders.set_expiry(FREE, [ExpiryRule(EXPIRING, 1, enabled=expires), ExpiryRule(FREE, YEAR_MS)])
-        await self._record(f"expiry {expires}", setting, lambda tree: (None, evolve(tree, expires=expires)))
+        expires, needs_tag, spared = dice.chance(0.7), dice.chance(0.4), next(self._sizes) if dice.chance(0.3) else 0
+        only = ExpiryFilter.of([("old", "yes")] * needs_tag, spared or None)
+        rules = [ExpiryRule(EXPIRING, 1, enabled=expires, filter=only), ExpiryRule(FREE, YEAR_MS)]
+        await self._record(
+            f"expiry {expires} {only}",
+            files.folders.set_expiry(FREE, rules),
+            lambda tree: (None, evolve(tree, expires=expires, spared_size=spared, needs_tag=needs_tag)),
+        )
 
     # ---- parts of these
 

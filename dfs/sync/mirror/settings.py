@@ -10,15 +10,29 @@ from dfs.client.api import Client
 from dfs.protocol import messages as m
 from dfs.protocol.values import Properties
 
+EXPIRY = ("expiry", "filtered_expiry")
+
+
+def _as_json(rule: dict[str, Any]) -> dict[str, Any]:
+    return rule | {"filter": rule["filter"] | {"tags": {tag["key"]: tag["value"] for tag in rule["filter"]["tags"]}}}
+
+
+def _rule(saved: dict[str, Any], folder: str) -> m.ExpiryRule:
+    if only := saved.get("filter"):
+        only = m.ExpiryFilter.of(only["tags"].items(), only["larger_than"], only["smaller_than"])
+    return m.ExpiryRule(**saved | {"prefix": folder + saved["prefix"].partition("/")[2], "filter": only})
+
 
 async def settings_of(client: Client, folder: str) -> dict[str, Any]:
     """As JSON has them.  This needs only the rights to read and list."""
     found = (await client.folders.info(folder)).settings
     quotas = [each.quota async for each in client.folders.usage(folder) if each.folder == folder]
     others = {"object lock": found.locking, "public access": found.public != m.Public(), "redundancy": found.policy}
+    rules = [asdict(rule) for rule in await client.folders.expiry(folder)]
     return {
         "quota": next(iter(quotas), None),
-        "expiry": [asdict(rule) for rule in await client.folders.expiry(folder)],
+        "expiry": [{key: rule[key] for key in rule if key != "filter"} for rule in rules if not rule["filter"]],
+        "filtered_expiry": [_as_json(rule) for rule in rules if rule["filter"]],  # older versions do not read this
         "versioning": found.versioning is m.Versioning.ENABLED,
         "window_ms": found.history.window_ms,
         "schedules": [{"every_ms": each.every_ms, "count": each.count} for each in found.history.schedules],
@@ -36,10 +50,8 @@ async def apply_settings(client: Client, folder: str, saved: dict[str, Any]) -> 
     wanted = {key: value for key, value in saved.items() if value and not own.get(key)}
     if own["quota"] is None and saved.get("quota") is not None:
         await client.folders.set_quota(folder, saved["quota"])
-    if "expiry" in wanted:
-        rules = [
-            m.ExpiryRule(**rule | {"prefix": folder + rule["prefix"].partition("/")[2]}) for rule in wanted["expiry"]
-        ]
+    rules = [_rule(rule, folder) for key in EXPIRY for rule in wanted.get(key, ())]
+    if rules and not any(own[key] for key in EXPIRY):
         await client.folders.set_expiry(folder, rules)
     if "versioning" in wanted:
         await client.versions.enable(folder)

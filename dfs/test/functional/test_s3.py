@@ -193,13 +193,13 @@ class S3Tests(RealClusterCase):
 
     def no_false_promises(self):
         """What is not supported is refused, and not taken for a plainer request."""
-        by_tag = {"Status": "Enabled", "Filter": {"Tag": {"Key": "a", "Value": "b"}}, "Expiration": {"Days": 1}}
+        tiered = {"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}
         refused = [
             outcome(self.s3.put_object, Key="kept", ServerSideEncryption="AES256"),
             outcome(self.s3.put_object, Key="kept", WriteOffsetBytes=5),
             outcome(self.s3.delete_bucket_website, Bucket="other"),
             outcome(self.s3.put_bucket_versioning, VersioningConfiguration={"MFADelete": "Enabled"}),
-            outcome(self.s3.put_bucket_lifecycle_configuration, LifecycleConfiguration={"Rules": [by_tag]}),
+            outcome(self.s3.put_bucket_lifecycle_configuration, LifecycleConfiguration={"Rules": [tiered]}),
         ]
         self.assertEqual(refused, ["NotImplemented"] * len(refused))
         hold = {"Key": "kept", "LegalHold": {"Status": "ON"}}

@@ -9,10 +9,11 @@ import {
   unitOf,
 } from "./ui.js";
 
-const SECTIONS = [access, redundancy, history, snapshots, versioning, locks, quota, expiry, mirrors];
+const SECTIONS = [access, cors, redundancy, history, snapshots, versioning, locks, quota, expiry, mirrors];
 const WHO = {
   admin: "Ask an admin to change this.",
   manage: "Ask an admin to change this, or for the right manage.",
+  write: "Ask an admin to change this, or for the right write.",
   delete: "Ask an admin to change this, or for the right delete.",
 };
 
@@ -65,6 +66,23 @@ function access(bucket) {
     title: "Public access", right: "manage",
     content: lines.length ? [lines, note("All else needs a key.")] : value("Private. Every file needs a key."),
     actions: button("Make public", () => makePublic(bucket.folder, bucket.reload)),
+  };
+}
+
+function cors(bucket) {
+  const { rules, origins } = bucket.cors;
+  const save = (values) => change(bucket, "cors", values, "Replace the rules?", "Replace");
+  const edit = () => dialog("Allow other sites", [
+    field("Sites, as in https://app.example.org; * for all",
+      { name: "origins", value: (origins ?? rules.flatMap((rule) => rule.origins)).join(", "), required: true }),
+    note("Separate several by commas. What is not public still needs a key or a signed link."),
+  ], "Save", save);
+  return {
+    title: "Other sites (CORS)", right: "write",
+    content: !rules.length ? value("Scripts on other sites cannot use this bucket.")
+      : origins?.includes("*") ? value("Pages of every site may use this bucket.")
+      : rules.map((rule) => value("Pages of ", named(rule.origins.join(", ")), ` may ${rule.methods.join(", ")}.`)),
+    actions: [button("Change", edit), rules.length > 0 && button("Turn off", () => save({ origins: "" }))],
   };
 }
 
@@ -230,7 +248,8 @@ function quota(bucket) {
 
 function expiry(bucket) {
   const rules = bucket.expiry?.map((rule) => h("p.row", {},
-    h("span", {}, "In ", named(rule.prefix), ` ${expiryText(rule)}`, !rule.enabled && " (switched off)", "."),
+    h("span", {}, "In ", named(rule.prefix), ` ${expiryText(rule)}`,
+      rule.only && [", if they are ", named(rule.only)], !rule.enabled && " (switched off)", "."),
     bucket.may.delete && [
       button("Change", () => editExpiry(bucket, rule), "bare"),
       button("Remove", () =>
@@ -263,10 +282,16 @@ function editExpiry(bucket, rule) {
       { name: "prefix", value: rule?.prefix ?? bucket.folder, readonly: !!rule, required: true, dir: "auto" }),
     ageField("Delete files that are older than", "after", rule?.after_ms ?? 0, !hasVersions),
     hasVersions && ageField("Erase older versions after", "versions", versionsAge),
+    rule ? rule.only && note("Only if they are ", named(rule.only), ".") : [
+      field("Only with these tags, as in kind=draft, team=web (optional)", { name: "tags", dir: "auto" }),
+      field("Only if larger than, as in 100 MiB (optional)", { name: "larger_than" }),
+      field("Only if smaller than (optional)", { name: "smaller_than" }),
+    ],
   ], "Save", (values) => {
     const prefix = rule?.prefix ?? values.prefix.replace(/\/?$/, "/");
     const ages = { after: ageOf(values, "after"), versions_after: ageOf(values, "versions") };
-    const body = { prefix, rule: rule?.name ?? "", ...ages };
+    const { tags, larger_than, smaller_than } = values;
+    const body = { prefix, rule: rule?.name ?? "", ...ages, tags, larger_than, smaller_than };
     if (!body.after && !body.versions_after) throw new Error("Enter an age above 0.");
     return change(bucket, "expiry", body, "Delete old files now?", "Delete them");
   });

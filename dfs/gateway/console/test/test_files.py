@@ -355,7 +355,7 @@ class SettingsTests(ConsoleCase):
             self.assertEqual(self.call(f"POST {route}", **BOX, **change, confirmed=route in asking), {})
         self.assertIn("ask", self.call("POST window", **BOX, keep=""))
         seen = self.shown(reader)
-        self.assertEqual(seen["may"], {"admin": False, "manage": False, "delete": False})
+        self.assertEqual(seen["may"], {"admin": False, "manage": False, "delete": False, "write": False})
         self.assertEqual((seen["redundancy"]["scheme"]["word"], seen["window_ms"]), ("1", 30 * 86_400_000))
         self.assertEqual(seen["locking"], {"mode": "compliance", "default_ms": 86_400_000})
         self.assertIsNone(self.shown(self.user_with(Right.ALL, "box/up/"))["usage"])

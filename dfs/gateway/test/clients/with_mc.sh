@@ -40,3 +40,5 @@ mc undo "$locked/file"
 mc cat "$locked/file" | cmp - tree/large
 mc ilm rule add --noncurrent-expire-days 30 --expire-delete-marker "$locked"
 mc ilm rule export "$locked" | grep '"NoncurrentDays":30'
+mc ilm rule add --expire-days 7 --tags 'kind=draft&team=web' --size-gt 1KiB "$locked"
+mc ilm rule export "$locked" | grep '"Value":"draft".*"ObjectSizeGreaterThan":1024'

@@ -24,7 +24,7 @@ STEP = 64  # names that one entry schedules.  Each may cost a seek, during which
 
 
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
-    """The name has another file, other versions or another lock.  ``file`` has the name now."""
+    """The name has another file, other versions, other tags or another lock.  ``file`` has the name now."""
     folder = top_folder(name)
     if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(6):
         return
@@ -78,8 +78,7 @@ def _present(state: Transaction, name: str) -> FileRecord | None:
 
 def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord | None) -> int:
     """See dfs.metaserver.tables.clock.file_age_ms."""
-    after_ms = min((rule.after_ms for rule in rules if rule.after_ms), default=0)
-    if file is None or not after_ms or expiry.is_marker(file):
+    if file is None or not (after_ms := expiry.lifetime_ms(rules, file)):
         return NEVER
     if file.aged_from:
         return file.aged_from // 1000 + after_ms

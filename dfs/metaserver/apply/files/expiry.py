@@ -11,12 +11,13 @@ from dfs.metaserver.apply.commands import ExpireFiles, ExpireVersions, SetExpiry
 from dfs.metaserver.apply.files import names, versions
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables import clock, schema
-from dfs.metaserver.tables.expiry import is_expired
+from dfs.metaserver.tables.expiry import covers, is_expired
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Locked, PreconditionFailed
 from dfs.protocol.messages import Done, Expiry
+from dfs.protocol.messages.folders import MAX_FILTER_BYTES
 
 CATCH_UP = 10
 """Where an age counts by the wall clock, it grows at most so many times faster than cluster time passes."""
@@ -28,6 +29,10 @@ def set_expiry(state: Transaction, command: SetExpiry) -> Done:
     for rule in command.expiry.rules:
         if not rule.prefix.startswith(folder):
             raise BadRequest(f"a rule for {quoted(rule.prefix)} does not belong to {quoted(folder)}")
+        rule.check()
+    tags = (tag for rule in command.expiry.rules if rule.filter for tag in rule.filter.tags)
+    if sum(len((tag.key + tag.value).encode()) for tag in tags) > MAX_FILTER_BYTES:
+        raise BadRequest(f"the tags in the rules of a folder have at most {MAX_FILTER_BYTES} bytes together")
     record = state.get(schema.EXPIRY, folder)
     if command.former not in (None, record.expiry if record else Expiry(())):
         raise PreconditionFailed(f"somebody else changed the rules of {quoted(folder)}", hint="try again")
@@ -68,14 +73,16 @@ def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
 
 
 def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
-    """The leader has found them too old by these rules.  One that is locked, or has become the latest, stays."""
+    """The leader has found them too old by these rules.  One stays if it is locked, has become the latest, or has
+    lost a tag that its rule asks for."""
     record, count = state.get(schema.EXPIRY, command.folder), 0
     for each in command.versions if record is not None and record.expiry == command.rules else ():
         state.begin(state.index)
         with suppress(FileNotFound, Locked, BadRequest):
             found = versions.find(state, each.name, each.version_id)
             is_lone = not found.info and len(state.keys(schema.VERSIONS, 2, each.name + "\0")) == 1
-            if found.changed_ms == each.changed_ms and (is_lone or not found.is_latest):
+            is_covered = each.rule is None or covers(command.rules.rules[each.rule], found)
+            if is_covered and found.changed_ms == each.changed_ms and (is_lone or not found.is_latest):
                 names.erase(state, each.name, each.version_id)
                 count += 1
     return Changed(count)

@@ -368,6 +368,27 @@ class RestoreTests(PastCase):
             self.assertEqual(self.bench.do(c.ExpireFiles("a/", WALL + DAY, tuple(stored.values()))).count, count)
 
 
+class FilterTests(PastCase):
+    def test_judged_again(self):
+        """A file or a version that has lost its tag since the leader looked stays, though a longer rule covers it."""
+        self.do(m.SetVersioning, "a/", Versioning.ENABLED)
+        self.put("a/1")
+        present = self.put("a/1")
+        tagged = m.ExpiryRule("a/", 1, older_after_ms=1, filter=m.ExpiryFilter.of([("k", "v")]))
+        rules = m.Expiry((tagged, m.ExpiryRule("a/", DAY, older_after_ms=DAY)))
+        self.do(c.SetExpiry, "a/", rules, None, WALL)
+        self.wait(1)
+        older = self.versions()[1]
+        commands = [
+            c.ExpireVersions("a/", rules, (c.OldVersion("a/1", older.version_id, older.changed_ms, 0),)),
+            c.ExpireFiles("a/", WALL + DAY, (present.file_id,)),
+        ]
+        for value, count in ("other", 0), ("v", 1):
+            for each in self.versions():
+                self.do(m.SetProperties, "a/1", 0, Properties().changed({"dfs.s3.tag.k": value}), None, each.version_id)
+            self.assertEqual([self.bench.do(command).count for command in commands], [count, count])
+
+
 class RemovedWithVersionsTests(PastCase):
     """The top folder a/ has versions, and is public.  It has a quota, properties, and rules for files and versions."""
 

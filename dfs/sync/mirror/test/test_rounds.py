@@ -24,7 +24,7 @@ from dfs.client.context import Context
 from dfs.client.errors import BadRequest, Fenced, HistoryGone, PermissionDenied, PreconditionFailed, QuotaExceeded
 from dfs.client.results import Mismatch
 from dfs.metaserver.apply.files import feed
-from dfs.protocol.messages import ExpiryRule, MirrorStep, Schedule, table
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, MirrorStep, Schedule, table
 from dfs.protocol.values import ETAG, TAG, Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -367,7 +367,8 @@ class RoundTests(MirrorCase):
         """Promotion undoes a torn round, applies the settings, and stops the mirror."""
         self.do(self.fs.history.configure("b", keep=3600))
         self.do(self.fs.folders.set_quota("a", 10**6))
-        self.do(self.fs.folders.set_expiry("a", [ExpiryRule("a/tmp/", 10**9)]))
+        filters = None, ExpiryFilter.of([("k", "v")], 0)
+        self.do(self.fs.folders.set_expiry("a", [ExpiryRule("a/tmp/", 10**9, filter=each) for each in filters]))
         self.round()
         before = self.tree("a/")
         self.put("old", "z", content=b"torn")
@@ -379,7 +380,8 @@ class RoundTests(MirrorCase):
         self.put("mine", folder="b/")
         self.mirror("promote dfs:b")
         self.assertEqual(self.tree("b/"), before | {"mine": b"mine"})
-        self.assertEqual(self.do(self.fs.folders.expiry("b")), (ExpiryRule("b/tmp/", 10**9),))
+        rules = tuple(ExpiryRule("b/tmp/", 10**9, filter=each) for each in filters)
+        self.assertEqual(self.do(self.fs.folders.expiry("b")), rules)
         self.assertIn(10**6, [each.quota for each in self.do(self.usage("b/"))])
 
     def hold(self, cls, method):
