@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import builtins
+import hmac
 import re
 import shlex
+from base64 import b64encode
 from collections.abc import Iterable
 from contextlib import suppress
 
 from attrs import evolve
 
 from dfs.client.context import Context
-from dfs.client.errors import BadName, BadRequest, FileNotFound
+from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFailed
+from dfs.client.iam.policies import exact_policy
+from dfs.client.iam.public import nearest_public
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, joined, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_number
@@ -24,6 +29,7 @@ from dfs.protocol.security.logins import access_key_id as id_of
 
 SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
 MAX_SIGNING_KEYS = 1024
+TRIES = 20  # of a change that other admins get in the way of
 
 Allow = Iterable[str | Rule]
 
@@ -58,6 +64,12 @@ def _rules(allow: Allow) -> tuple[Rule, ...]:
     return tuple(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules)
 
 
+def _attached(names: Iterable[str]) -> tuple[str, ...]:
+    if len(found := {names} if isinstance(names, str) else set(names)) > MAX_ATTACHED:
+        raise BadRequest(f"a user may have {MAX_ATTACHED} policies", "put several of them into one")
+    return tuple(sorted(found))
+
+
 class Users:
     """Manage users, keys and rights.  Every call may raise PermissionDenied, and FileNotFound for an unknown user.
     Lifetimes are in seconds."""
@@ -79,6 +91,17 @@ class Users:
                 return found
             found += page.accounts
 
+    async def get(self, name: str) -> m.Account:
+        """One user, with keys and terms."""
+        after = name[:-1]
+        while is_user_name(name) and after < name:
+            page = (await self._context.ask(m.ListUsers(after), m.AccountPage)).accounts
+            for account in page:
+                if account.user.name == name:
+                    return account
+            after = page[-1].user.name if page else name
+        raise FileNotFound(f"there is no user {name!r}", "`dfs user list` shows them")
+
     async def add(
         self,
         name: str,
@@ -88,29 +111,52 @@ class Users:
         gateway: bool = False,
         lifetime: float | None = None,
         s3_keys: tuple[str, str] | None = None,
+        policies: Iterable[str] = (),
+        disabled: bool = False,
+        origin: str = "",
     ) -> Login:
         """Create a user with a first key.  The login is returned only this once.  Raises FileExists.
 
         :param s3_keys: an access key and a secret of your choice.  They work beside those of the login.
+        :param policies: the names of policies, which add to ``allow``.
+        :param origin: for imports: where the user comes from.
         """
         if not is_user_name(name):
             raise BadName(f"no user can be called {name!r}", "use up to 64 letters, digits and . _ @ -, but not guest")
-        return await self._add_key(User(name, _rules(allow), admin, gateway), True, lifetime, s3_keys)
+        user, terms = User(name, _rules(allow), admin, gateway), m.UserTerms(_attached(policies), disabled, origin)
+        return await self._add_key(user, terms, lifetime, s3_keys, m.KeySettings(m.KeyTerms(origin=origin)))
 
-    async def new_key(self, name: str, lifetime: float | None = None, s3_keys: tuple[str, str] | None = None) -> Login:
-        """Add a key.  The user's other keys go on working."""
-        return await self._add_key(User(name), False, lifetime, s3_keys)
+    async def new_key(
+        self,
+        name: str,
+        lifetime: float | None = None,
+        s3_keys: tuple[str, str] | None = None,
+        settings: m.KeySettings | None = None,
+    ) -> Login:
+        """Add a key.  The user's other keys go on working.
+
+        :param settings: with ``KeySettings(KeyTerms(policy="readonly"))`` it may do only what that policy allows too.
+        """
+        return await self._add_key(User(name), None, lifetime, s3_keys, settings or m.KeySettings())
 
     async def _add_key(
-        self, user: User, is_new: bool, lifetime: float | None, s3_keys: tuple[str, str] | None
+        self,
+        user: User,
+        terms: m.UserTerms | None,
+        lifetime: float | None,
+        s3_keys: tuple[str, str] | None,
+        settings: m.KeySettings,
+        replaces: m.KeyInfo | None = None,
     ) -> Login:
+        """:param terms: of a user who is to be created."""
+        is_new, more = terms is not None, (terms or m.UserTerms(), settings, replaces)
         chosen = m.ChosenKey(s3_keys[0], s3_keys[1].encode()) if s3_keys else None
         if chosen is not None:
             check_chosen(chosen)
         context, lifetime_ms = self._context, 0 if lifetime is None else max(1, int(lifetime * 1000))
         status = await context.ask(m.GetStatus(), m.Status)
         key = await context.mutate(
-            lambda operation: m.AddKey(operation, user, is_new, lifetime_ms, chosen), m.NewKey, False
+            lambda operation: m.AddKey(operation, user, is_new, lifetime_ms, chosen, *more), m.NewKey, False
         )
         meta = tuple(member.address for member in status.members if member.address)
         return Login(status.cluster_id, user.name, key.number, key.secret, meta)
@@ -119,9 +165,7 @@ class Users:
         self, name: str, allow: Allow | None = None, *, admin: bool | None = None, gateway: bool | None = None
     ) -> User:
         """``allow`` replaces all rules of the user; what is None stays as it is."""
-        former = next((account.user for account in await self.list() if account.user.name == name), None)
-        if former is None:
-            raise FileNotFound(f"there is no user {name!r}", "`dfs user list` shows them")
+        former = (await self.get(name)).user
         user = evolve(
             former,
             rules=former.rules if allow is None else _rules(allow),
@@ -130,6 +174,98 @@ class Users:
         )
         await self._context.mutate(lambda operation: m.ChangeUser(operation, user, former), m.Done, False)
         return user
+
+    async def change_terms(
+        self, name: str, *, attach: Iterable[str] = (), detach: Iterable[str] = (), disabled: bool | None = None
+    ) -> m.UserTerms:
+        """Attach and detach policies by name, or disable and enable all of a user's keys.  Returns the former terms."""
+        added, removed = _attached(attach), _attached(detach)
+        for _ in range(TRIES):
+            former = (await self.get(name)).terms
+            policies = _attached({*former.policies, *added}.difference(removed))
+            terms = m.UserTerms(policies, former.disabled if disabled is None else disabled)
+            with suppress(PreconditionFailed):
+                if terms != evolve(former, origin=""):
+                    await self.set_terms(name, terms, former)
+                return former
+        raise PreconditionFailed(f"others keep changing the rights of {name}", "try again")
+
+    async def set_terms(self, name: str, terms: m.UserTerms, former: m.UserTerms) -> None:
+        """Replace a user's terms.  Raises PreconditionFailed unless they are still ``former``."""
+        await self._context.mutate(lambda operation: m.ChangeTerms(operation, name, terms, former), m.Done, False)
+
+    async def key_settings(self, key: m.KeyInfo) -> m.KeySettings:
+        """The present settings of a key, to be changed and given to :meth:`change_key`."""
+        is_own = key.terms.policy == policy_of_key(key.number)
+        terms = evolve(key.terms, policy="" if is_own else key.terms.policy, origin="")
+        return m.KeySettings(terms, key.expires_ms, await self.policy(key.terms.policy) if is_own else None)
+
+    async def change_key(self, name: str, key: m.KeyInfo, settings: m.KeySettings, secret: str | None = None) -> None:
+        """Replace the settings of a user's key.  Another ``secret`` for its chosen access key also ends its login."""
+        if secret is not None and not key.access_key:
+            raise BadRequest("only an access key of your own choice can get another secret", "create a new key")
+        if secret is not None and not await self.has_secret(key.access_key, secret):
+            await self._add_key(User(name), None, None, (key.access_key, secret), settings, key)
+        else:
+            await self._context.mutate(lambda operation: m.ChangeKey(operation, name, settings, key), m.Done, False)
+
+    async def enable(self, name: str, key: int | None = None, on: bool = True) -> None:
+        """Let a user or one key work again, or with False disable it.  Unlike revoking, that can be undone."""
+        if key is None:
+            await self.change_terms(name, disabled=not on)
+            return
+        found = next((each for each in (await self.get(name)).keys if each.number == key), None)
+        if found is None:
+            raise FileNotFound(f"{name} has no such key", "`dfs user list` shows the keys")
+        settings = await self.key_settings(found)
+        await self.change_key(name, found, evolve(settings, terms=evolve(settings.terms, disabled=not on)))
+
+    async def has_secret(self, access_key: str, secret: str) -> bool:
+        """Whether this is the secret of a chosen access key, which may be disabled."""
+        signature = b64encode(hmac.digest(secret.encode(), b"", "sha1")).decode()
+        return (await self._context.ask(m.CheckSignature(access_key, b"", signature, True), m.SignatureChecked)).matches
+
+    async def policies(self) -> builtins.list[m.NamedPolicy]:
+        """All named policies by name, with the built-in ones."""
+        found: builtins.list[m.NamedPolicy] = []
+        with suppress(UnknownRequest):  # older servers have none
+            while page := await self._policies(found[-1].name if found else ""):
+                found += page
+        return [policy for policy in found if m.is_policy_name(policy.name)]
+
+    async def policy(self, name: str) -> m.NamedPolicy:
+        """One policy.  Raises FileNotFound."""
+        after = name[:-1]
+        while after < name and (page := await self._policies(after)):
+            for policy in page:
+                if policy.name == name:
+                    return policy
+            after = page[-1].name
+        raise FileNotFound(f"there is no policy {name!r}", "`dfs user policy` lists them")
+
+    async def _policies(self, after: str) -> tuple[m.NamedPolicy, ...]:
+        return (await self._context.ask(m.ListNamedPolicies(after), m.NamedPolicyPage)).policies
+
+    async def set_policy(self, name: str, allow: Allow | bytes | m.NamedPolicy) -> m.NamedPolicy:
+        """Create or replace a named policy, from rules or from the bytes of an IAM document.  It applies at once to
+        all who have it.
+
+        :raises BadRequest: the document cannot be enforced exactly.  The message names the statement.
+        """
+        if isinstance(allow, bytes):
+            policy = exact_policy(name, allow)
+        elif isinstance(allow, m.NamedPolicy):
+            policy = evolve(allow, name=name)
+        else:
+            permits = (m.Permit(rule.prefix, actions_of(rule.rights)) for rule in merged(_rules(allow)))
+            policy = m.NamedPolicy(name, joined(permits))
+        await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, False), m.Done, False)
+        return policy
+
+    async def remove_policy(self, name: str) -> None:
+        """Raises FileNotFound, and BadRequest while a user or a key has it."""
+        policy = m.NamedPolicy(name)
+        await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, True), m.Done, False)
 
     async def revoke(self, name: str, key: int | None = None) -> None:
         """Revoke one key of a user, or all of them.  The user and the rights stay."""
@@ -184,6 +320,14 @@ class Users:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
 
+    async def import_public_policy(self, bucket: str, text: bytes, *, dry_run: bool = False) -> tuple[str, ...]:
+        """Give a bucket the policy that it has elsewhere, as far as that can be enforced and never wider.  Returns a
+        sentence for each thing that is left out."""
+        policy, left_out = nearest_public(text, bucket)
+        if not dry_run:
+            await self.set_public_policy(f"{bucket}/", policy)
+        return left_out
+
     async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
         """For gateways: what :meth:`Login.signing_key` gives the key's owner.
 
@@ -223,3 +367,7 @@ class Users:
         request = m.CheckSignature(access_key_id, text, signature if len(signature.encode()) <= 64 else "")
         answer = await self._context.ask(request, m.SignatureChecked)
         return id_of(answer.number) if answer.matches else None
+
+    async def body_key(self, access_key_id: str, salt: bytes, is_argon2: bool) -> bytes:
+        """For gateways that act as an admin: the key with which `mc` encrypts a body under that admin's secret."""
+        return (await self._context.ask(m.GetBodyKey(access_key_id, salt, is_argon2), m.SigningKey)).key

@@ -10,7 +10,5 @@ payload      a request's body: ``aws-chunked``, and every check of its bytes
 conditions   If-Match and the like, and ranges
 auth/        who sent a request
 forms/       uploads by a browser's form
-bucket_policy
-             a policy as rules for guests, and back
 checksums, documents, errors
 """

@@ -25,7 +25,7 @@ from dfs.gateway.s3 import (
     tags,
     versions,
 )
-from dfs.gateway.s3.auth import signature_v2
+from dfs.gateway.s3.auth import actions, signature_v2
 from dfs.gateway.s3.auth.authentication import sender_of
 from dfs.gateway.s3.auth.signature import LINK_PARAMETERS
 from dfs.gateway.s3.buckets import absent, fixed
@@ -230,6 +230,8 @@ class S3:
             raise S3Error("InvalidArgument", f"{name} does not take a versionId")
         fs = (await services.client()).acting_as(sender.access_key)
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
+        if name in actions.OF_OPERATIONS and not sender.is_guest:
+            actions.check((await fs.users.whoami()).user, name, call.name)
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
             response = await operation(call)

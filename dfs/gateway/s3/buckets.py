@@ -16,7 +16,7 @@ from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.public import canned_acl
 from dfs.protocol.errors import Forbidden, UnknownRequest, UploadGone
-from dfs.protocol.messages import Right
+from dfs.protocol.messages import Action, Right
 from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.values import Properties
 
@@ -42,7 +42,7 @@ async def list_buckets(call: Call) -> Response:
     """Those in which the user has any right."""
     limit = number(call.query.get("max-buckets", str(MAX_BUCKETS)), "max-buckets", 1, MAX_BUCKETS)
     prefix, after = call.query.get("prefix"), call.query.get("continuation-token", "")
-    visible, token = await call.visible(), None
+    visible, token = await call.visible(Action.SEE_BUCKET | Action.LIST), None
     found: list[dict[str, str]] = []
     async for folder in _top_folders(await call.services.client(), prefix or ""):
         name = folder.removesuffix("/")

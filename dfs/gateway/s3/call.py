@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
@@ -15,12 +16,14 @@ from dfs.client.s3_metadata import properties_of
 from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
+from dfs.gateway.s3.auth.actions import reaches
 from dfs.gateway.s3.auth.authentication import Sender
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
 from dfs.protocol.errors import FileExists, PreconditionFailed, UnknownRequest
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
+from dfs.protocol.messages.permits import ALL_ACTIONS
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
@@ -178,15 +181,14 @@ class Call:
     async def document(self, own_checksum: bool = True) -> Element:
         return await documents.parse(self.payload(own_checksum=own_checksum).pieces())
 
-    async def visible(self) -> Callable[[str], bool]:
-        """Tells of a folder whether the user has any right in it."""
+    async def visible(self, actions: int = ALL_ACTIONS) -> Callable[[str], bool]:
+        """Tells of a folder whether the user has any right in it, or by a policy one of these actions."""
         if self.sender.is_guest:  # it comes this far only where something in the bucket is public
             return lambda folder: folder == self.folder
         access = await self.fs.users.whoami()
         if access.user.admin or not access.protected:
             return lambda folder: True
-        prefixes = [rule.prefix for rule in access.user.rules]
-        return lambda folder: any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in prefixes)
+        return partial(reaches, access.user, actions)
 
     async def own_bucket(self) -> Bucket:
         """The bucket, for a user who has any right in it.  Raises S3Error."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
 from collections.abc import AsyncIterator
@@ -16,7 +15,6 @@ from dfs.gateway.s3.errors import S3Error
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 MAX_DOCUMENT = 4 << 20  # 10,000 parts with their checksums fit
 MAX_ELEMENTS = 60_000
-MAX_DEPTH = 16  # of JSON
 OWNER = {"ID": "dfs", "DisplayName": "dfs"}
 """Files have no owner: rights go by prefix."""
 
@@ -109,32 +107,3 @@ async def parse(pieces: AsyncIterator[bytes]) -> Element:
     except (ParseError, ValueError, LookupError) as error:  # the last two for its encoding
         raise S3Error("MalformedXML", f"the body is no valid document: {error}") from None
     return root
-
-
-def json_text(encoded: bytes) -> str:
-    """Of UTF-8, or of UTF-16 as PowerShell writes it, without a byte order mark.  Raises ValueError."""
-    try:
-        return encoded.decode(json.detect_encoding(encoded))
-    except UnicodeDecodeError as error:
-        raise ValueError(f"byte {error.start + 1} cannot be read; save the text as UTF-8") from None
-
-
-def parse_json(text: bytes) -> Any:
-    """A key that occurs twice is refused, since readers differ on which one counts.  Raises ValueError."""
-
-    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        if len(found := dict(pairs)) < len(pairs):
-            raise ValueError("a key occurs twice")
-        return found
-
-    try:
-        document = json.JSONDecoder(object_pairs_hook=unique).decode(json_text(text))
-    except RecursionError:
-        raise ValueError("it is nested too deeply") from None
-    level = [document]
-    for _ in range(MAX_DEPTH):
-        inner = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
-        level = [value for values in inner for value in values]
-    if level:
-        raise ValueError("it is nested too deeply")
-    return document

@@ -6,6 +6,7 @@ SDKs repeat a request after 500 and 503, so whatever would fail again has anothe
 from __future__ import annotations
 
 from dfs.client.cors import BadCorsRule
+from dfs.client.iam.document import BadPolicy, PolicyTooLarge, UnsupportedPolicy
 from dfs.client.lifecycle import BadRuleValue, MalformedRule, UnsupportedRule
 from dfs.client.s3_metadata import BadTags, MetadataTooLarge, ReservedKey
 from dfs.protocol import errors as dfs
@@ -52,6 +53,9 @@ CODES: dict[type[Exception], str] = {
     BadRuleValue: "InvalidArgument",
     MalformedRule: "MalformedXML",
     UnsupportedRule: "NotImplemented",
+    BadPolicy: "MalformedPolicy",
+    PolicyTooLarge: "PolicyTooLarge",
+    UnsupportedPolicy: "NotImplemented",
     BadTags: "InvalidTag",
     MetadataTooLarge: "MetadataTooLarge",
     ReservedKey: "InvalidArgument",

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
+from dfs.client.iam.document import json_text
+from dfs.client.iam.public import parse_policy, render_policy
 from dfs.gateway.http import Response
-from dfs.gateway.s3.bucket_policy import parse_policy, render_policy
 from dfs.gateway.s3.call import Call
-from dfs.gateway.s3.documents import OWNER, Markup, answer, element, json_text
+from dfs.gateway.s3.documents import OWNER, Markup, answer, element
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.headers import NO_ACLS
 from dfs.protocol.messages import Right

@@ -18,10 +18,11 @@ if __name__ == "__main__":
     import atheris
 
 with atheris.instrument_imports() if __name__ == "__main__" else nullcontext():
+    from dfs.client.iam.document import BadPolicy
+    from dfs.client.iam.public import parse_policy, render_policy
     from dfs.gateway.s3.auth.signature_v2 import read_link
-    from dfs.gateway.s3.bucket_policy import parse_policy, render_policy
     from dfs.gateway.s3.documents import answer
-    from dfs.gateway.s3.errors import S3Error
+    from dfs.gateway.s3.errors import S3Error, translate
     from dfs.gateway.s3.forms.data import FormData
     from dfs.gateway.s3.forms.policy import parse_form_policy
 
@@ -66,7 +67,8 @@ def _outcome(parse, *arguments):
     """None for a refusal, which must be fit to be sent."""
     try:
         return parse(*arguments)
-    except S3Error as error:
+    except (S3Error, BadPolicy) as cause:
+        error = translate(cause)
         answer("Error", {"Message": str(error), **error.details})
         return None
 

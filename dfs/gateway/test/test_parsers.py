@@ -13,7 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.gateway.s3.bucket_policy import ARN, parse_policy, render_policy
+from dfs.client.iam.document import ARN, BadPolicy, PolicyTooLarge
+from dfs.client.iam.public import parse_policy, render_policy
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.forms.policy import parse_form_policy
 from dfs.gateway.test import fuzz
@@ -119,7 +120,7 @@ class ParserTests(SynchronousTestCase):
             {"Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}},
             {"Condition": {"StringEquals": {"s3:prefix": "a"}}},
         ):
-            error = self.assertRaises(S3Error, rules_of, statement(), statement(Sid="mine", **changes))
+            error = self.assertRaises(BadPolicy, rules_of, statement(), statement(Sid="mine", **changes))
             self.assertIn('statement 2 ("mine"): ', str(error))
-        self.assertEqual(self.assertRaises(S3Error, parse_policy, bytes(MAX_POLICY + 1), "box").code, "PolicyTooLarge")
-        self.assertRaises(S3Error, parse_policy, b"[" * 10_000, "box")
+        self.assertRaises(PolicyTooLarge, parse_policy, bytes(MAX_POLICY + 1), "box")
+        self.assertRaises(BadPolicy, parse_policy, b"[" * 10_000, "box")

@@ -16,7 +16,7 @@ from typing import Any
 from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError
 
-from dfs.metaserver.access import public
+from dfs.metaserver.access import actions, public
 from dfs.metaserver.access.audit import AuditLog, Line, describe
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.user_keys import UserKeys
@@ -58,7 +58,9 @@ class Guard:
     def secret(self, claim: Claim) -> bytes:
         """For Hello: what a client has to prove.  Raises PermissionDenied; NotLeader or Unavailable where the key may
         be newer than this member's memory."""
-        if self._keys.find(claim.key) is None and claim.key not in self._services.machine.accounts.revoked:
+        accounts = self._services.machine.accounts
+        user = accounts.holder(claim.key) if claim.key in accounts.by_key else self._keys.find(claim.key)
+        if user is None and claim.key not in accounts.revoked:
             self._leading()
         login = self._keys.login(claim.key)
         if login.user != claim.user:
@@ -134,8 +136,10 @@ class Guard:
         lacking = public.beyond(user, needs) if may_be_public else []
         granted = await self._services.database.read(public.granted, lacking) if lacking else {}
         for need in needs:
-            if need not in granted and not _has(user, need):
+            if need not in granted and not (_permits(user, request, need) if user.allowed else _has(user, need)):
                 raise _refusal(user, need, is_named=need in asked)
+        if user.allowed:
+            user = actions.for_listing(user, request)
         return evolve(user, rules=(*user.rules, *granted.values())) if granted else user, request
 
     def _user(self, caller: Caller) -> User:
@@ -182,6 +186,11 @@ def _check_rank(user: User, rank: Rank) -> None:
         raise PermissionDenied(f"permission denied: {user.name} does not have {rank.name.lower()} rights", ASK_ADMIN)
 
 
+def _permits(user: User, request: object, need: Need) -> bool:
+    """For a user with policies."""
+    return actions.permits(user, request, need) or _has(User(user.name, user.rules, gateway=user.gateway), need)
+
+
 def _has(user: User, need: Need) -> bool:
     right, subject = need
     if isinstance(subject, Below):
@@ -193,7 +202,11 @@ def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
     """:param is_named: the request has the name, so the sentence may tell it."""
     right, subject = need
     name = subject.prefix if isinstance(subject, Below) else subject
-    if right is Right.ALL and is_named and _has(user, (right, Below(f"{str(name).rstrip('/')}/"))):
+    if user.allowed and user.may(right, str(name)):
+        sentence = f"permission denied: the policies of {user.name} do not allow this action"
+        return PermissionDenied(f"{sentence} on {name!r}" if is_named else sentence, ASK_ADMIN)
+    is_denied = any(str(name).startswith(each.prefix) for each in user.denied)
+    if right is Right.ALL and is_named and not is_denied and _has(user, (right, Below(f"{str(name).rstrip('/')}/"))):
         return FileNotFound(f"there is no file named {name!r}")  # tools ask so about each folder on their way
     verb = "see" if right is Right.ALL else " or ".join(str(each.name).lower() for each in Right if each & right)
     what = "this file" if not is_named else repr(name) if name else "files"

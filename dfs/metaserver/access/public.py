@@ -48,6 +48,8 @@ def _name(need: Need) -> str:
 
 def beyond(user: User, needs: Iterable[Need]) -> list[Need]:
     """Those that the user's own rules do not cover wholly."""
+    if user.allowed:  # the action PUT, unlike the right, does not show a file's size
+        return [need for need in needs if not user.may(_NARROWED.get(need[0], need[0]), _name(need))]
     return [need for need in needs if not user.may(need[0], _name(need))]
 
 

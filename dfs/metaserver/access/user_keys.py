@@ -13,7 +13,7 @@ import hmac
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import NotReady, PermissionDenied
-from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, User
+from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
 
 
@@ -31,9 +31,14 @@ class UserKeys:
         return None if found is None else found[0]
 
     def owner(self, number: int) -> User:
-        """Raises PermissionDenied."""
-        user = self.find(number)
+        """With the rights that this key has.  Raises PermissionDenied."""
+        user = self.find(number) if number < FIRST_USER_KEY else self._services.machine.accounts.holder(number)
         if user is None:
+            if (known := self.find(number)) is not None:
+                hint = f"an admin can enable it with `dfs user enable {known.name}`"
+                raise PermissionDenied(
+                    f"permission denied: the key {access_key_id(number)} or its user is disabled", hint
+                )
             raise PermissionDenied(
                 f"permission denied: the key {access_key_id(number)} was revoked, has expired or is not known",
                 "get a new one from an admin (`dfs user key NAME`), or run `dfs login --key-file FILE`",
@@ -48,18 +53,21 @@ class UserKeys:
             return admin_login(self._ring.ring.encode(), number)
         return Login(cluster, user.name, number, self.unseal(found[1]))
 
-    def s3_secret(self, access_key: str) -> tuple[int, str]:
+    def s3_secret(self, access_key: str, even_disabled: bool = False) -> tuple[int, str]:
         """The key's number, and the secret that goes with this id.  Raises PermissionDenied."""
         if not is_chosen(access_key):
             return key_number(access_key), self.login(key_number(access_key)).secret_access_key
         if (key := self._services.machine.accounts.by_chosen.get(access_key)) is None:
             raise PermissionDenied(f"permission denied: the key {access_key} was revoked, has expired or is not known")
+        if not even_disabled:
+            self.owner(key.info.number)
         return key.info.number, self._unseal_chosen(key).decode(errors="replace")
 
-    def new(self, lifetime_ms: int, chosen: ChosenKey | None = None) -> KeyRecord:
+    def new(self, lifetime_ms: int, chosen: ChosenKey | None, settings: KeySettings) -> KeyRecord:
         entropy, now_ms = self._services.runtime.entropy, self._services.wall_ms()
         number = int.from_bytes(entropy(8)) | FIRST_USER_KEY
-        info = KeyInfo(number, now_ms, lifetime_ms and now_ms + lifetime_ms, chosen.access_key if chosen else "")
+        expires_ms = now_ms + lifetime_ms if lifetime_ms else settings.expires_ms
+        info = KeyInfo(number, now_ms, expires_ms, chosen.access_key if chosen else "", settings.terms)
         return self._seal(info, entropy(32), chosen.secret if chosen else b"")
 
     def resealed(self, key: KeyRecord) -> KeyRecord:

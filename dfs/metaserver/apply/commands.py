@@ -21,8 +21,9 @@ from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.chunks import DurableReplicas
+from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
-from dfs.protocol.messages.users import User, UserName
+from dfs.protocol.messages.users import KeyInfo, User, UserName, UserTerms
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
 
@@ -702,6 +703,9 @@ class AddKey:
     user: User
     is_new: bool
     key: KeyRecord
+    terms: Annotated[UserTerms, Since(6)] = UserTerms()
+    own_policy: Annotated[NamedPolicy | None, Since(6)] = None
+    replaces: Annotated[KeyInfo | None, Since(6)] = None
 
 
 @frozen

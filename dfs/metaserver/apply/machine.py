@@ -33,7 +33,7 @@ from dfs.metaserver.apply.files.names import check_fence
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
 from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.accounts import read_accounts
+from dfs.metaserver.tables.accounts import ACCOUNT_TABLES, read_accounts
 from dfs.metaserver.tables.backups import Changes
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.raft_snapshot import Sink, Source
@@ -170,7 +170,7 @@ class MetadataMachine:
             self._conversion.follow(batch)
         if self._backup is not None and self._backup.is_too_old:
             self._close_backup()
-        if any(map(methodcaller("startswith", (schema.USERS.letter, schema.ACCESS.letter)), batch.changes)):
+        if any(map(methodcaller("startswith", ACCOUNT_TABLES), batch.changes)):
             self.accounts = read_accounts(self._store)
         self._note(state)
         return answers

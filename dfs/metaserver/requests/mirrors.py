@@ -26,9 +26,10 @@ class MirrorRequests:
     async def add(self, request: m.AddMirror) -> m.Mirror:
         self._leading()
         if (name := request.user) and name != m.ADMIN.name:
-            if (account := await self._database.read(schema.USERS.get, name)) is None:
+            accounts = await self._database.read(lambda _: self._services.machine.accounts)
+            if name not in accounts.by_name:
                 raise FileNotFound(f"there is no user named {name!r}", hint="add one with `dfs user add`")
-            if not all(account.user.may(right, request.folder) for right in (m.Right.READ, m.Right.LIST)):
+            if not all(accounts.user(name).may(right, request.folder) for right in (m.Right.READ, m.Right.LIST)):
                 hint = "give both rights with `dfs user change`"
                 raise BadRequest(f"{name} may not read and list all of {request.folder!r}", hint)
         return await self._database.propose(request, m.Mirror)

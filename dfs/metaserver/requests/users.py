@@ -8,6 +8,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
 from dfs.metaserver.access import public
+from dfs.metaserver.access.body_keys import BodyKeys
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
@@ -18,7 +19,9 @@ from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
-from dfs.protocol.messages.users import MAX_ACCOUNTS
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.permits import POLICY_PAGE
+from dfs.protocol.messages.users import FORMER_MAX_KEYS, MAX_ACCOUNTS
 from dfs.protocol.security.logins import access_key_id, check_chosen, signing_key
 
 SIGNING_DAYS = range(-7, 2)
@@ -31,27 +34,42 @@ class UserRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader], guests: GuestList) -> None:
         self._services, self._database, self._leading = services, services.database, leading
         self._keys, self._guests = UserKeys(services), guests
+        self._body_keys = BodyKeys(services.runtime.threads)
 
     async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
         accounts = self._services.machine.accounts
         return m.Access(user, accounts.protected, accounts.at_rest)
 
-    async def list_users(self, request: m.ListUsers) -> m.AccountPage:
-        by_name = (await self._accounts()).by_name
-        page = [by_name[name] for name in sorted(by_name) if name > request.after][:MAX_ACCOUNTS]
-        return m.AccountPage(tuple(m.Account(each.user, tuple(key.info for key in each.keys)) for each in page))
+    async def list_users(self, peer: PeerInfo, request: m.ListUsers) -> m.AccountPage:
+        """A page ends early where it has many keys, so that it fits a message."""
+        by_name, count = (await self._accounts()).by_name, 0
+        page: list[m.Account] = []
+        for each in [by_name[name] for name in sorted(by_name) if name > request.after][:MAX_ACCOUNTS]:
+            if len(each.keys) > FORMER_MAX_KEYS and peer.level < 6:
+                raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
+            if (count := count + len(each.keys)) > MAX_ACCOUNTS * FORMER_MAX_KEYS:
+                break
+            page.append(m.Account(each.user, tuple(key.info for key in each.keys), each.terms))
+        return m.AccountPage(tuple(page))
+
+    async def list_policies(self, request: m.ListNamedPolicies) -> m.NamedPolicyPage:
+        policies = (await self._accounts()).policies
+        names = sorted(name for name in policies if name > request.after)[:POLICY_PAGE]
+        return m.NamedPolicyPage(tuple(policies[name] for name in names))
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
         await self._check_rights_known(request.user)
         if request.chosen is not None:
             check_chosen(request.chosen)
-        key = self._keys.new(request.lifetime_ms, request.chosen)
-        key = await self._database.propose(
-            commands.AddKey(request.operation, request.user, request.is_new, key), KeyRecord
-        )
+        key = self._keys.new(request.lifetime_ms, request.chosen, request.settings)
+        command = commands.filled(commands.AddKey, request, key=key, own_policy=request.settings.own_policy)
+        key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))
 
-    async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect | m.SetPublic) -> m.Done:
+    async def change(
+        self,
+        request: m.ChangeUser | m.RevokeKeys | m.Protect | m.SetPublic | m.ChangeTerms | m.ChangeKey | m.SetNamedPolicy,
+    ) -> m.Done:
         """The request is the command."""
         self._leading()
         if isinstance(request, m.ChangeUser):
@@ -95,9 +113,16 @@ class UserRequests:
     async def check_signature(self, request: m.CheckSignature) -> m.SignatureChecked:
         """Only yes or no: a gateway can check links and forms of Signature Version 2, but cannot make them."""
         await self._accounts()
-        number, secret = self._keys.s3_secret(request.access_key)
+        number, secret = self._keys.s3_secret(request.access_key, request.even_disabled)
         expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
         return m.SignatureChecked(number, hmac.compare_digest(expected, request.signature.encode()))
+
+    async def body_key(self, request: m.GetBodyKey, user: m.User) -> m.SigningKey:
+        await self._accounts()
+        number, secret = self._keys.s3_secret(request.access_key)
+        if self._keys.owner(number).name != user.name:
+            raise PermissionDenied(f"permission denied: this key does not belong to {user.name}")
+        return m.SigningKey(await self._body_keys.derive(secret.encode(), request.salt, request.is_argon2))
 
     async def _accounts(self) -> Accounts:
         """As new as this call."""

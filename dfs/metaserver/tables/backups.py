@@ -17,6 +17,7 @@ HOURLY_LENGTH = 100 << 20
 """Tables that are n times as long are backed up every n hours, and at least daily."""
 URGENCY = 60
 
+_OF_RIGHTS = (schema.USERS.letter, schema.NAMED_POLICIES.letter)
 _SEEN_BY_USERS = frozenset(
     table.letter
     for table in (
@@ -42,7 +43,7 @@ class Changes:
         """A batch that ends at ``index`` has changed these keys."""
         for key in keys:
             letter = key[:1]
-            if letter == schema.USERS.letter or (letter == schema.FOLDERS.letter and _has_new_policy(overlay, key)):
+            if letter in _OF_RIGHTS or (letter == schema.FOLDERS.letter and _has_new_policy(overlay, key)):
                 self.index = self.urgent = index
             elif self.index != index and (letter in _SEEN_BY_USERS or _is_change(overlay, key)):
                 self.index = index

@@ -21,7 +21,7 @@ from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
-from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
+from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User, UserTerms
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_NAME, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
 
@@ -675,6 +675,7 @@ class KeyRecord:
 class AccountRecord:
     user: User
     keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
+    terms: Annotated[UserTerms, Since(6)] = UserTerms()
 
 
 @frozen

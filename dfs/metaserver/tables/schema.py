@@ -9,6 +9,7 @@ from dfs.metaserver.tables.name_row import NameCodec, NameRow
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.history import Change
 from dfs.protocol.messages.mirrors import Mirror
+from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import DiskLabel
 from dfs.protocol.redundancy import FIRST_SHARD
 
@@ -88,6 +89,7 @@ SESSIONS = Table(b"S", "s", r.SessionRecord)  # session
 ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
+NAMED_POLICIES = Table(b"&", "n", NamedPolicy)  # its name
 ACCESS = Table(b"a", "", r.AccessRecord)
 NOTIFY_TARGETS = Table(b"@", "", r.NotifyRecord)
 

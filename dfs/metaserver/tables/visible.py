@@ -60,13 +60,15 @@ def within(store: IKeyValueStore, user: User, question: Callable[..., Found], *a
     """Ask a question that scans a table by names as if only those that the user may list were there.  So neither an
     entry nor a page's token shows another name, and hidden names cost no time."""
     prefixes = user.prefixes(Right.LIST)
+    if hidden := [each.prefix.encode() for each in user.denied if each.actions & Right.LIST.value]:
+        return question(_Visible(_Without(store, hidden), prefixes), *arguments)
     return question(store if "" in prefixes else _Visible(store, prefixes), *arguments)
 
 
 class _Visible:
     """The two calls of a store that listings use."""
 
-    def __init__(self, store: IKeyValueStore, prefixes: tuple[str, ...]) -> None:
+    def __init__(self, store: IKeyValueStore | _Without, prefixes: tuple[str, ...]) -> None:
         self._store, self.get = store, store.get
         self._prefixes = sorted(prefix.encode() for prefix in prefixes)
 
@@ -78,4 +80,20 @@ class _Visible:
             if low < high and len(pairs) < limit:
                 pairs += self._store.scan(low, high, limit - len(pairs))
                 start = high  # the next prefix may lie within this one
+        return pairs
+
+
+class _Without:
+    """The same two calls, for all names but those with these prefixes."""
+
+    def __init__(self, store: IKeyValueStore, prefixes: list[bytes]) -> None:
+        self._store, self.get, self._prefixes = store, store.get, sorted(prefixes)
+
+    def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        gaps = [(start[:1] + prefix, prefix_end(start[:1] + prefix) or end) for prefix in self._prefixes]
+        pairs: list[tuple[bytes, bytes]] = []
+        for low, high in (*gaps, (end, end)):
+            if start < min(low, end) and len(pairs) < limit:
+                pairs += self._store.scan(start, min(low, end), limit - len(pairs))
+            start = max(start, high)
         return pairs

@@ -20,6 +20,7 @@
     trends    used space and traffic over time
     notify    where notifications of problems go
     users     users, rights and keys; what gateways ask
+    permits   named policies, and the actions that they allow
     public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
@@ -52,6 +53,7 @@ from dfs.protocol.messages.mirrors import *
 from dfs.protocol.messages.multipart import *
 from dfs.protocol.messages.nodes import *
 from dfs.protocol.messages.notify import *
+from dfs.protocol.messages.permits import *
 from dfs.protocol.messages.policies import *
 from dfs.protocol.messages.public import *
 from dfs.protocol.messages.rebuild import *

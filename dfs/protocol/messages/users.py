@@ -9,12 +9,14 @@ from typing import Annotated
 from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.permits import MANAGING, MAX_ATTACHED, MAX_PERMITS, NamedPolicy, Origin, Permit, PolicyName
 from dfs.protocol.values import Address, Name
 
 MAX_USERS = 1000
 MAX_RULES = 64  # of one user
 MAX_RULE_BYTES = 8192  # of the prefixes of one user
-MAX_KEYS = 8  # of one user
+MAX_KEYS = 100  # of one user
+FORMER_MAX_KEYS = 8  # below level 6
 MAX_ACCOUNTS = 50  # on one page
 MAX_GUESTS = 256
 MAX_CHOSEN = 128  # bytes of an access key, and of a secret, that a user chose
@@ -24,6 +26,7 @@ PIECE_LENGTH = 0xFFFF
 UserName = Annotated[str, Text(64)]
 Word = Annotated[str, Text(64)]
 AccessKey = Annotated[str, Text(MAX_CHOSEN)]
+Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_ATTACHED + 1)), Since(6)]
 
 
 class Right(enum.IntFlag):
@@ -47,22 +50,46 @@ class Rule:
 
 @record
 class User:
-    """An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names."""
+    """An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names.
+
+    ``allowed`` and ``denied`` are never stored.  They come from the policies of whoever asks, and of the key."""
 
     name: UserName
     rules: Annotated[tuple[Rule, ...], AtMost(MAX_RULES)] = ()
     admin: bool = False
     gateway: bool = False
+    allowed: Held = ()
+    denied: Held = ()
 
     def prefixes(self, rights: int) -> tuple[str, ...]:
-        """Where the user has at least one of these rights."""
+        """Where the user has at least one of these rights, but for what is ``denied``."""
         if self.admin or (self.gateway and rights & Right.LIST):
             return ("",)
-        return tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
+        found = tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
+        if not self.allowed:
+            return found
+        return (*found, *(each.prefix for each in self.allowed if each.actions & _main_actions(rights)))
 
     def may(self, rights: int, name: str) -> bool:
-        """Whether the user has at least one of these rights to a name, and so to all names that begin with it."""
+        """Whether the user has at least one of these rights to a name, or to all that is in a folder."""
+        if self.denied:
+            return bool(self.actions(name, throughout=name[-1:] in ("", "/")) & _main_actions(rights))
         return name.startswith(self.prefixes(rights))
+
+    def actions(self, name: str, throughout: bool = False) -> int:
+        """What policies allow on a name, or ``throughout`` the names that begin with it."""
+        held = 0
+        for permit in self.allowed:
+            if name.startswith(permit.prefix):
+                held |= permit.actions
+        for permit in self.denied:
+            if name.startswith(permit.prefix) or (throughout and permit.prefix.startswith(name)):
+                held &= ~int(permit.actions)
+        return held
+
+
+def _main_actions(rights: int) -> int:
+    return int(rights) & Right.ALL.value | (MANAGING if int(rights) & Right.MANAGE.value else 0)
 
 
 ADMIN = User("admin", admin=True)
@@ -77,6 +104,35 @@ def is_user_name(name: str) -> bool:
 
 
 @record
+class UserTerms:
+    """The ``policies`` add to the user's rules.  No key of a ``disabled`` user works."""
+
+    policies: Annotated[tuple[PolicyName, ...], AtMost(MAX_ATTACHED)] = ()
+    disabled: bool = False
+    origin: Origin = ""
+
+
+@record
+class KeyTerms:
+    """A key with a ``policy`` may do only what both that and its user allow."""
+
+    policy: PolicyName = ""
+    disabled: bool = False
+    label: Word = ""
+    description: Annotated[str, Text(256)] = ""
+    origin: Origin = ""
+
+
+@record
+class KeySettings:
+    """An ``own_policy`` becomes the policy of the terms, and ends with the key.  ``expires_ms`` is as in KeyInfo."""
+
+    terms: KeyTerms = KeyTerms()
+    expires_ms: U64 = 0
+    own_policy: NamedPolicy | None = None
+
+
+@record
 class KeyInfo:
     """One key of a user.  Times are wall time; ``expires_ms`` 0 is never.  ``access_key`` is the id of
     the S3 keys that were chosen for it, if any."""
@@ -85,6 +141,7 @@ class KeyInfo:
     created_ms: U64
     expires_ms: U64
     access_key: Annotated[AccessKey, Since(5)] = ""
+    terms: Annotated[KeyTerms, Since(6)] = KeyTerms()
 
 
 @record
@@ -99,6 +156,7 @@ class ChosenKey:
 class Account:
     user: User
     keys: Annotated[tuple[KeyInfo, ...], AtMost(MAX_KEYS)]
+    terms: Annotated[UserTerms, Since(6)] = UserTerms()
 
 
 @record
@@ -130,13 +188,16 @@ class AccountPage:
 @record
 class AddKey:
     """Make a key that lasts ``lifetime_ms``, 0 for ever.  With ``is_new`` the user is made in the same step; without
-    it only the user's name counts."""
+    it only the user's name counts, and ``terms`` do not.  The key that it ``replaces`` ends in the same step."""
 
     operation: Operation
     user: User
     is_new: bool
     lifetime_ms: U64
     chosen: Annotated[ChosenKey | None, Since(5)] = None
+    terms: Annotated[UserTerms, Since(6)] = UserTerms()
+    settings: Annotated[KeySettings, Since(6)] = KeySettings()
+    replaces: Annotated[KeyInfo | None, Since(6)] = None
 
 
 @record
@@ -154,6 +215,26 @@ class ChangeUser:
     operation: Operation
     user: User
     former: User
+
+
+@record
+class ChangeTerms:
+    """Replace a user's terms.  Refused where they are not ``former`` any more."""
+
+    operation: Operation
+    name: UserName
+    terms: UserTerms
+    former: UserTerms
+
+
+@record
+class ChangeKey:
+    """Replace the settings of a user's key.  Refused where the key is not ``former`` any more."""
+
+    operation: Operation
+    name: UserName
+    settings: KeySettings
+    former: KeyInfo
 
 
 @record
@@ -231,6 +312,16 @@ class CheckSignature:
     access_key: AccessKey
     text: Annotated[bytes, Blob(MAX_SIGNED)]
     signature: Word
+    even_disabled: Annotated[bool, Since(6)] = False
+
+
+@record
+class GetBodyKey:
+    """The key of a body of MinIO's admin API: Argon2id or PBKDF2 of the secret of one of the asking user's keys."""
+
+    access_key: AccessKey
+    salt: Bytes32
+    is_argon2: bool
 
 
 @record

@@ -1,6 +1,7 @@
 """Who sent an S3 request.  What that user may do is checked by the metadata servers.
 
 authentication   finds the sender of a request or a form
+actions          the actions of policies that only a gateway can tell apart
 signature        Signature Version 4: headers, presigned links and signed chunks
 signature_v2     presigned links of Version 2
 """

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import frozen
 
-from dfs.gateway.s3.documents import parse_json
+from dfs.client.iam.document import parse_json
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages.users import MAX_SIGNED
 

@@ -3,6 +3,7 @@
 ::
 
     nodes users        chunk servers; users and their keys
+    named_policies     the policies of users and keys
     events clock       what happened, and cluster time
     founding rebuild   where file ids begin; metadata that is made anew from the chunk servers
     notify space       who is told of problems; how much space was used when

@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.cluster import named_policies
 from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
@@ -12,8 +13,12 @@ from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import (
+    ChangeKey,
+    ChangeTerms,
     ChangeUser,
     Done,
+    KeyInfo,
+    KeySettings,
     Protect,
     Public,
     RequireEncryption,
@@ -23,22 +28,60 @@ from dfs.protocol.messages import (
     User,
 )
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.users import ADMIN, MAX_KEYS, MAX_RULE_BYTES, MAX_RULES, MAX_USERS, is_user_name
+from dfs.protocol.messages.permits import policy_of_key
+from dfs.protocol.messages.users import (
+    ADMIN,
+    FORMER_MAX_KEYS,
+    MAX_KEYS,
+    MAX_RULE_BYTES,
+    MAX_RULES,
+    MAX_USERS,
+    is_user_name,
+)
 
 
 def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     """The answer is remembered, so a client that asks again gets the same key."""
     account = _new_account(state, command.user) if command.is_new else _account(state, command.user.name)
     name = account.user.name
-    if len(account.keys) >= MAX_KEYS:
-        raise BadRequest(f"{name} has {MAX_KEYS} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
+    if command.is_new:
+        named_policies.check_exist(state, command.terms.policies)
+        account = evolve(account, terms=command.terms)
+    if command.replaces is not None:
+        _end_keys(state, account, [_key(account, command.replaces)])
+        account = _account(state, name)
+    if len(account.keys) >= (most := MAX_KEYS if state.has_level(6) else FORMER_MAX_KEYS):
+        raise BadRequest(f"{name} has {most} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
             if any(key.info.access_key == chosen for key in _account(state, other).keys):
                 hint = f"revoke it first: `dfs user revoke {other} --key {chosen}`"
                 raise FileExists(f"{other} has the access key {chosen} already", hint)
-    state.put_account(name, evolve(account, keys=(*account.keys, command.key)))
-    return command.key
+    info = command.key.info
+    added = _with_settings(state, command.key, KeySettings(info.terms, info.expires_ms, command.own_policy))
+    state.put_account(name, evolve(account, keys=(*account.keys, added)))
+    return added
+
+
+def change_key(state: Transaction, command: ChangeKey) -> Done:
+    account = _account(state, command.name)
+    former = _key(account, command.former)
+    _end_own_policy(state, former)
+    changed = _with_settings(state, former, command.settings)
+    keys = tuple(changed if key is former else key for key in account.keys)
+    state.put_account(command.name, evolve(account, keys=keys))
+    return Done()
+
+
+def change_terms(state: Transaction, command: ChangeTerms) -> Done:
+    account = _account(state, command.name)
+    if account.user == ADMIN:
+        raise BadRequest("admin cannot be disabled, and has no policies", hint="add another user with `dfs user add`")
+    if account.terms != command.former:
+        raise PreconditionFailed(f"somebody else changed the rights of {command.name}", hint="try again")
+    named_policies.check_exist(state, command.terms.policies)
+    state.put_account(command.name, evolve(account, terms=command.terms))
+    return Done()
 
 
 def change(state: Transaction, command: ChangeUser) -> Done:
@@ -48,7 +91,7 @@ def change(state: Transaction, command: ChangeUser) -> Done:
         raise BadRequest("the rights of admin cannot be changed", hint="add another user with `dfs user add`")
     if account.user != command.former:
         raise PreconditionFailed(f"somebody else changed the rights of {account.user.name}", hint="try again")
-    state.put_account(command.user.name, evolve(account, user=command.user))
+    state.put_account(command.user.name, evolve(_as_own(account), user=command.user))
     return Done()
 
 
@@ -60,7 +103,7 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
         raise BadRequest("admin always has a key, which follows from the cluster's", hint)
     if command.key is not None and not ended:
         raise FileNotFound(f"{command.name} has no such key", hint="`dfs user list` shows the keys")
-    _end_keys(state, account, ended)
+    _end_keys(state, _as_own(account), ended)
     if command.remove:
         state.put_account(command.name, None)
         state.put(schema.ACCESS, evolve(state.access(), users=state.access().users - 1))
@@ -111,7 +154,36 @@ def require_encryption(state: Transaction, command: RequireEncryption) -> Done:
     return Done()
 
 
+def _as_own(account: AccountRecord) -> AccountRecord:
+    """What an admin has changed here, no later import may undo."""
+    return evolve(account, terms=evolve(account.terms, origin=""))
+
+
+def _key(account: AccountRecord, info: KeyInfo) -> KeyRecord:
+    for key in account.keys:
+        if key.info == info:
+            return key
+    raise PreconditionFailed(f"somebody else changed or revoked this key of {account.user.name}", hint="try again")
+
+
+def _with_settings(state: Transaction, key: KeyRecord, wanted: KeySettings) -> KeyRecord:
+    terms = wanted.terms
+    if wanted.own_policy is not None:
+        terms = evolve(terms, policy=policy_of_key(key.info.number))
+        named_policies.store(state, evolve(wanted.own_policy, name=terms.policy))
+    elif terms.policy:
+        named_policies.check_exist(state, [terms.policy])
+    return evolve(key, info=evolve(key.info, terms=terms, expires_ms=wanted.expires_ms))
+
+
+def _end_own_policy(state: Transaction, key: KeyRecord) -> None:
+    if key.info.terms.policy == policy_of_key(key.info.number):
+        state.put(schema.NAMED_POLICIES, key.info.terms.policy, None)
+
+
 def _end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
+    for each in ended:
+        _end_own_policy(state, each)
     state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
     revoked = (*state.access().revoked, *(key.info.number for key in ended))
     state.put(schema.ACCESS, evolve(state.access(), revoked=revoked[-MAX_REVOKED:]))
@@ -138,6 +210,8 @@ def _new_account(state: Transaction, user: User) -> AccountRecord:
 def _check(state: Transaction, user: User) -> None:
     if not is_user_name(user.name):
         raise BadRequest(f"no user can be called {quoted(user.name)}", hint="use letters, digits and . _ @ -")
+    if user.allowed or user.denied:
+        raise BadRequest("a user gets actions only from policies")
     known = Right.ALL | Right.MANAGE if state.has_level(5) else Right.ALL
     if any(not 0 < rule.rights <= known for rule in user.rules):
         raise BadRequest("a rule gives no right, or one that is not known")

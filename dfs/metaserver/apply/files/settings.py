@@ -22,7 +22,7 @@ from dfs.metaserver.apply.files import past, quota
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RemovalRecord
-from dfs.metaserver.tables.schema import EXPIRY, NAMES, REMOVALS, USERS
+from dfs.metaserver.tables.schema import EXPIRY, NAMED_POLICIES, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Done
@@ -37,6 +37,7 @@ from dfs.protocol.messages.folders import (
     Versioning,
     top_folder,
 )
+from dfs.protocol.messages.permits import OWN_NAME
 from dfs.protocol.messages.public import Public
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
@@ -192,8 +193,15 @@ def _end_beside_versions(state: Transaction, folder: str) -> bool:
 def _is_granted(state: Transaction, folder: str) -> bool:
     """Whether a user's rights name the folder.  Its quota then stays, or the user could lift it by removing the folder
     and making it again."""
-    accounts = (state.account(name) for (name,) in state.keys(USERS, MAX_USERS + 1))
-    return any(rule.prefix.startswith(folder) for account in accounts if account for rule in account.user.rules)
+    for (name,) in state.keys(USERS, MAX_USERS + 1):
+        account = state.account(name)
+        assert account is not None
+        names = (*account.terms.policies, *(key.info.terms.policy for key in account.keys))
+        policies = filter(None, (state.get(NAMED_POLICIES, each) for each in names if each))
+        prefixes = [permit.prefix.replace(OWN_NAME, name) for policy in policies for permit in policy.allowed]
+        if any(prefix.startswith(folder) for prefix in (*prefixes, *(rule.prefix for rule in account.user.rules))):
+            return True
+    return False
 
 
 # ---- undo

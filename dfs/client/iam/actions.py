@@ -1,0 +1,77 @@
+"""The names of S3's actions, with the meaning that they have at MinIO."""
+
+from __future__ import annotations
+
+import re
+from fnmatch import fnmatchcase
+from functools import lru_cache
+
+from dfs.protocol.messages import Action
+
+NAMES = {
+    Action.GET: "GetObject",
+    Action.PUT: "PutObject",
+    Action.LIST: "ListBucket",
+    Action.DELETE: "DeleteObject",
+    Action.BYPASS: "BypassGovernanceRetention",
+    Action.ERASE: "DeleteObjectVersion",
+    Action.GET_TAGS: "GetObjectTagging",
+    Action.PUT_TAGS: "PutObjectTagging",
+    Action.DELETE_TAGS: "DeleteObjectTagging",
+    Action.GET_RETENTION: "GetObjectRetention",
+    Action.PUT_RETENTION: "PutObjectRetention",
+    Action.GET_HOLD: "GetObjectLegalHold",
+    Action.PUT_HOLD: "PutObjectLegalHold",
+    Action.LIST_PARTS: "ListMultipartUploadParts",
+    Action.ABORT_UPLOAD: "AbortMultipartUpload",
+    Action.LIST_VERSIONS: "ListBucketVersions",
+    Action.LIST_UPLOADS: "ListBucketMultipartUploads",
+    Action.SEE_BUCKET: "GetBucketLocation",
+    Action.CREATE_BUCKET: "CreateBucket",
+    Action.DELETE_BUCKET: "DeleteBucket",
+    Action.GET_LIFECYCLE: "GetLifecycleConfiguration",
+    Action.PUT_LIFECYCLE: "PutLifecycleConfiguration",
+    Action.GET_VERSIONING: "GetBucketVersioning",
+    Action.PUT_VERSIONING: "PutBucketVersioning",
+    Action.GET_LOCKING: "GetBucketObjectLockConfiguration",
+    Action.PUT_LOCKING: "PutBucketObjectLockConfiguration",
+    Action.GET_PUBLIC: "GetBucketPolicy",
+    Action.PUT_PUBLIC: "PutBucketPolicy",
+    Action.DELETE_PUBLIC: "DeleteBucketPolicy",
+    Action.GET_BUCKET_TAGS: "GetBucketTagging",
+    Action.PUT_BUCKET_TAGS: "PutBucketTagging",
+    Action.GET_CORS: "GetBucketCors",
+    Action.PUT_CORS: "PutBucketCors",
+    Action.GET_ENCRYPTION: "GetEncryptionConfiguration",
+    Action.PUT_ENCRYPTION: "PutEncryptionConfiguration",
+}
+_WITHOUT_EFFECT = """
+    GetObjectAttributes GetObjectVersionAttributes GetObjectVersionTagging PutObjectVersionTagging
+    DeleteObjectVersionTagging GetBucketPolicyStatus DeleteBucketCors ForceDeleteBucket GetObjectAcl PutObjectAcl
+    GetBucketAcl GetBucketNotification PutBucketNotification ListenNotification ListenBucketNotification
+    GetReplicationConfiguration PutReplicationConfiguration ReplicateObject ReplicateDelete ReplicateTags
+    GetObjectVersionForReplication ResetBucketReplicationState RestoreObject PutObjectFanOut
+"""
+"""Another action decides about these requests, or dfs refuses them to everyone."""
+
+_MEANINGS = {
+    **dict.fromkeys(_WITHOUT_EFFECT.split(), 0),
+    **{name: action.value for action, name in NAMES.items()},
+    "GetObjectVersion": Action.GET.value,
+    "ListAllMyBuckets": Action.SEE_BUCKET.value,
+    "HeadBucket": Action.SEE_BUCKET.value,
+}
+_BY_NAME = {f"s3:{name.lower()}": actions for name, actions in _MEANINGS.items()}
+
+
+@lru_cache(256)
+def matching(pattern: str) -> int | None:
+    """The actions that a name or a pattern such as ``s3:Get*`` stands for; None if it matches no known name."""
+    word = pattern.lower()
+    if word in _BY_NAME or not re.fullmatch("(?=.*[*?])[a-z3:*?]{1,64}", word):
+        return _BY_NAME.get(word)
+    found = None
+    for name, actions in _BY_NAME.items():
+        if fnmatchcase(name, word):
+            found = (found or 0) | actions
+    return found

@@ -1,0 +1,103 @@
+"""What the policies of users and of buckets share: their JSON, their statements, and why one is refused.  Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.public import MAX_POLICY
+
+ARN = "arn:aws:s3:::"
+VERSIONS = ("2012-10-17", "2008-10-17")
+MAX_DEPTH = 16
+NOT_IN_A_PREFIX = re.compile("[*?\0\ud800-\udfff]|\\$\\{")
+
+
+class BadPolicy(BadRequest):
+    """The document is no policy."""
+
+
+class PolicyTooLarge(BadPolicy):
+    """It is beyond a limit."""
+
+
+class UnsupportedPolicy(BadPolicy):
+    """dfs cannot enforce it exactly."""
+
+
+def unsupported(what: str, instead: str) -> UnsupportedPolicy:
+    return UnsupportedPolicy(f"dfs does not support {what}; {instead}")
+
+
+def shown(value: object) -> str:
+    return json.dumps(value)[:200]
+
+
+def statements_of(text: bytes) -> list[tuple[str, Any]]:
+    """Each statement with the words that name it.  Raises BadPolicy."""
+    if len(text) > MAX_POLICY:
+        raise PolicyTooLarge(f"a policy may have at most {MAX_POLICY} bytes")
+    try:
+        document = parse_json(text)
+    except ValueError as error:
+        raise BadPolicy(f"the policy is not valid JSON: {error}") from None
+    if len(json_text(text).encode()) > MAX_POLICY:
+        raise PolicyTooLarge(f"a policy may have at most {MAX_POLICY} bytes as UTF-8")
+    if not isinstance(document, dict) or not {"Statement"} <= set(document) <= {"Statement", "Version", "Id", "ID"}:
+        raise BadPolicy("a policy has the key Statement, and may have Version and Id")
+    if document.get("Version", "") not in ("", *VERSIONS):
+        raise BadPolicy(f"the Version of a policy is {VERSIONS[0]}")
+    found, statements = [], document["Statement"]
+    for number, statement in enumerate(statements if isinstance(statements, list) else [statements], 1):
+        sid = f" ({shown(statement['Sid'])})" if isinstance(statement, dict) and statement.get("Sid") else ""
+        found.append((f"statement {number}{sid}", statement))
+    return found
+
+
+def strings(value: object, what: str) -> list[str]:
+    values: list[Any] = value if isinstance(value, list) else [value]
+    if not values or not all(isinstance(each, str) for each in values):
+        raise BadPolicy(f"{what} must be a string or a list of strings")
+    return values
+
+
+def listed(condition: object) -> list[str]:
+    """The prefixes of a condition on listings.  Who may list with a prefix sees all names that begin with it, so both
+    operators give the same right."""
+    match condition:
+        case {"StringEquals": {"s3:prefix": values, **others}, **rest} if not others and not rest:
+            return strings(values, "s3:prefix")
+        case {"StringLike": {"s3:prefix": values, **others}, **rest} if not others and not rest:
+            return [each.rstrip("*") for each in strings(values, "s3:prefix")]
+    raise unsupported(f"the Condition {shown(condition)}", "only one StringEquals or StringLike on s3:prefix works")
+
+
+def json_text(encoded: bytes) -> str:
+    """Of UTF-8, or of UTF-16 as PowerShell writes it, without a byte order mark.  Raises ValueError."""
+    try:
+        return encoded.decode(json.detect_encoding(encoded))
+    except UnicodeDecodeError as error:
+        raise ValueError(f"byte {error.start + 1} cannot be read; save the text as UTF-8") from None
+
+
+def parse_json(text: bytes) -> Any:
+    """A key that occurs twice is refused, since readers differ on which one counts.  Raises ValueError."""
+
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        if len(found := dict(pairs)) < len(pairs):
+            raise ValueError("a key occurs twice")
+        return found
+
+    try:
+        document = json.JSONDecoder(object_pairs_hook=unique).decode(json_text(text))
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    level = [document]
+    for _ in range(MAX_DEPTH):
+        inner = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
+        level = [value for values in inner for value in values]
+    if level:
+        raise ValueError("it is nested too deeply")
+    return document

@@ -1,0 +1,46 @@
+"""What a user may do once policies are attached, and what is left to a key that a policy narrows.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from attrs import evolve
+
+from dfs.protocol.messages.permits import ALL_ACTIONS, OWN_NAME, NamedPolicy, Permit, actions_of, joined
+from dfs.protocol.messages.users import User
+
+
+def with_policies(user: User, policies: Sequence[NamedPolicy]) -> User:
+    """An admin could lift any denial, so a policy makes an admin only of a user who is denied nothing."""
+    if user.admin or not policies:
+        return user
+    allowed = _for(user, (permit for policy in policies for permit in policy.allowed))
+    denied = _for(user, (permit for policy in policies for permit in policy.denied))
+    if denied:
+        return evolve(user, rules=(), allowed=joined((*_permits(user), *allowed)), denied=denied)
+    is_admin = any(policy.admin for policy in policies) and not any(policy.denies_admin for policy in policies)
+    return evolve(user, allowed=allowed, admin=is_admin)
+
+
+def narrowed(user: User, policy: NamedPolicy) -> User:
+    """Only what both the user and the policy allow."""
+    limit = with_policies(User(user.name), [policy])
+    if limit.admin:
+        return user
+    both = (
+        Permit(max(own.prefix, other.prefix), own.actions & other.actions)
+        for own in _permits(user)
+        for other in limit.allowed
+        if own.prefix.startswith(other.prefix) or other.prefix.startswith(own.prefix)
+    )
+    return User(user.name, allowed=joined(both), denied=joined((*user.denied, *limit.denied)))
+
+
+def _permits(user: User) -> tuple[Permit, ...]:
+    if user.admin:
+        return (Permit("", ALL_ACTIONS),)
+    return (*(Permit(rule.prefix, actions_of(rule.rights)) for rule in user.rules), *user.allowed)
+
+
+def _for(user: User, permits: Iterable[Permit]) -> tuple[Permit, ...]:
+    return joined(Permit(each.prefix.replace(OWN_NAME, user.name), each.actions) for each in permits)

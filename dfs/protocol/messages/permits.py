@@ -1,0 +1,178 @@
+"""Named policies, and the actions that they allow and deny by prefix (doc/adr/iam.md)."""
+
+from __future__ import annotations
+
+import enum
+import re
+from collections.abc import Iterable
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.values import Name
+
+MAX_NAMED_POLICIES = 2000  # of a cluster, with those of single keys
+MAX_ATTACHED = 16  # policies of one user
+MAX_PERMITS = 64  # that one policy allows, and that it denies
+MAX_POLICY_TEXT = 20 << 10
+POLICY_PAGE = 24
+OWN_NAME = "${aws:username}"
+"""In a prefix of a policy it stands for the name of the user."""
+
+PolicyName = Annotated[str, Text(160)]
+Origin = Annotated[str, Text(255)]
+"""The service from which `dfs import` brought something and keeps it up to date; "" for what is the cluster's own."""
+
+
+class Action(enum.IntFlag):
+    """Finer than the rights of a rule.  The first four have the values of the rights whose main part they are."""
+
+    GET = 1
+    PUT = 2
+    LIST = 4
+    DELETE = 8
+    BYPASS = 1 << 4
+    ERASE = 1 << 5  # beside DELETE
+    GET_TAGS = 1 << 6
+    PUT_TAGS = 1 << 7
+    DELETE_TAGS = 1 << 8
+    GET_RETENTION = 1 << 9
+    PUT_RETENTION = 1 << 10
+    GET_HOLD = 1 << 11
+    PUT_HOLD = 1 << 12
+    LIST_PARTS = 1 << 13
+    ABORT_UPLOAD = 1 << 14
+    LIST_VERSIONS = 1 << 15
+    LIST_UPLOADS = 1 << 16
+    SEE_BUCKET = 1 << 17
+    CREATE_BUCKET = 1 << 18
+    DELETE_BUCKET = 1 << 19
+    GET_LIFECYCLE = 1 << 20
+    PUT_LIFECYCLE = 1 << 21
+    GET_VERSIONING = 1 << 22
+    PUT_VERSIONING = 1 << 23
+    GET_LOCKING = 1 << 24
+    PUT_LOCKING = 1 << 25
+    GET_PUBLIC = 1 << 26
+    PUT_PUBLIC = 1 << 27
+    DELETE_PUBLIC = 1 << 28
+    GET_BUCKET_TAGS = 1 << 29
+    PUT_BUCKET_TAGS = 1 << 30
+    GET_CORS = 1 << 31
+    PUT_CORS = 1 << 32
+    GET_ENCRYPTION = 1 << 33
+    PUT_ENCRYPTION = 1 << 34
+
+
+def _actions(names: str) -> int:
+    return sum(Action[name].value for name in names.split())
+
+
+ALL_ACTIONS = sum(action.value for action in Action)
+ON_OBJECTS = Action.LIST_VERSIONS.value - 1 - Action.LIST.value
+LISTINGS = _actions("LIST LIST_VERSIONS LIST_UPLOADS")
+MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC")
+_OF_ANY_RIGHT = _actions(
+    "GET_TAGS GET_RETENTION GET_HOLD SEE_BUCKET GET_VERSIONING GET_LOCKING GET_PUBLIC GET_BUCKET_TAGS GET_CORS "
+    "GET_ENCRYPTION"
+)
+_OF_WRITE = _actions(
+    "PUT PUT_TAGS DELETE_TAGS PUT_RETENTION LIST_PARTS ABORT_UPLOAD CREATE_BUCKET PUT_BUCKET_TAGS PUT_CORS "
+    "PUT_ENCRYPTION"
+)
+_OF_RIGHTS = {
+    1: _OF_ANY_RIGHT | Action.GET.value,
+    2: _OF_ANY_RIGHT | _OF_WRITE,
+    4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE"),
+    8: _OF_ANY_RIGHT | _actions("DELETE ERASE DELETE_BUCKET GET_LIFECYCLE PUT_LIFECYCLE"),
+    16: MANAGING - Action.PUT_HOLD.value,
+    16 | 2: Action.PUT_HOLD.value,  # it also takes a hold off
+}
+
+
+def actions_of(rights: int) -> int:
+    """All that a rule with these rights allows."""
+    found = 0
+    for needed, actions in _OF_RIGHTS.items():
+        found |= actions if rights & needed == needed else 0
+    return found
+
+
+@record
+class Permit:
+    """Actions, a sum of :class:`Action`, on all names that begin with ``prefix``."""
+
+    prefix: Name
+    actions: U64
+
+
+def joined(permits: Iterable[Permit]) -> tuple[Permit, ...]:
+    """One for each prefix that has an action, in the order of the prefixes."""
+    actions: dict[str, int] = {}
+    for permit in permits:
+        actions[permit.prefix] = actions.get(permit.prefix, 0) | int(permit.actions)
+    return tuple(Permit(prefix, actions[prefix]) for prefix in sorted(actions) if actions[prefix])
+
+
+@record
+class NamedPolicy:
+    """What is ``denied`` is refused, whichever rule or policy allows it.  ``text`` is the IAM document that says the
+    same, if there is one."""
+
+    name: PolicyName
+    allowed: Annotated[tuple[Permit, ...], AtMost(MAX_PERMITS)] = ()
+    denied: Annotated[tuple[Permit, ...], AtMost(MAX_PERMITS)] = ()
+    admin: bool = False
+    denies_admin: bool = False
+    text: Annotated[str, Text(MAX_POLICY_TEXT)] = ""
+    origin: Origin = ""
+
+    def means(self, other: NamedPolicy) -> bool:
+        """Whether both allow and deny the same."""
+        return len({(each.allowed, each.denied, each.admin, each.denies_admin) for each in (self, other)}) == 1
+
+
+BUILT_IN = {
+    policy.name: policy
+    for policy in (
+        NamedPolicy("consoleAdmin", (Permit("", ALL_ACTIONS),), admin=True),
+        NamedPolicy("diagnostics"),
+        NamedPolicy("readonly", (Permit("", _actions("GET SEE_BUCKET")),)),
+        NamedPolicy("readwrite", (Permit("", ALL_ACTIONS),)),
+        NamedPolicy("writeonly", (Permit("", _actions("PUT")),)),
+    )
+}
+"""Those of MinIO.  A stored policy of the same name takes the place of one."""
+
+
+def is_policy_name(name: str) -> bool:
+    return re.fullmatch(r"[^\s,]+", name) is not None and name.isprintable() and len(name.encode()) <= 128
+
+
+def policy_of_key(number: int) -> str:
+    """The name under which the policy of a single key is stored.  No other policy can have it."""
+    return f"key {number:X}"
+
+
+@record
+class SetNamedPolicy:
+    """Create or replace a policy, or ``remove`` the one of that name."""
+
+    operation: Operation
+    policy: NamedPolicy
+    remove: bool
+
+
+@record
+class ListNamedPolicies:
+    """Those whose names come ``after`` this one."""
+
+    after: PolicyName
+
+
+@record
+class NamedPolicyPage:
+    """In the order of names; an empty page is the end."""
+
+    policies: Annotated[tuple[NamedPolicy, ...], AtMost(POLICY_PAGE)]
