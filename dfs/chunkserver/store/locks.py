@@ -32,12 +32,14 @@ class RefLocks:
             for each in before:
                 await _after(each)
             yield
-        finally:
+        except Exception:  # not `finally`: the garbage collector would resume the work of a server that has ended
             left = [_after(each) for each in before if not each.called]
             if left:  # cancelled while it waited: whoever comes later still waits for those before
                 DeferredList(left).addCallback(lambda _: self._leave(refs, done))  # type: ignore[unused-awaitable]
             else:
                 self._leave(refs, done)
+            raise
+        self._leave(refs, done)
 
     def _leave(self, refs: Collection[ChunkRef], done: Deferred[None]) -> None:
         for ref in refs:

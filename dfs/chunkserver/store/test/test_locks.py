@@ -51,3 +51,16 @@ class LockTests(SynchronousTestCase):
         first.callback(None)
         third.callback(None)
         self.assertEqual((self.events, len(self.locks)), (["first", "third"], 0))
+
+    def test_dropped(self) -> None:
+        """When the work of a server that has ended is collected as garbage, the work that waited does not begin."""
+
+        async def run() -> None:
+            async with self.locks.hold(A):
+                await Deferred()
+
+        dropped = run()
+        dropped.send(None)
+        self.work("second", A)
+        dropped.close()
+        self.assertEqual(self.events, [])
