@@ -5,8 +5,12 @@ COPY . /src
 RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb,s3]"
 
 FROM python:3.11-slim-bookworm
-RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini && rm -rf /var/lib/apt/lists/*
+# curl, wget and `mc ready local` are the health checks of compose files that were written for MinIO.
+RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini curl wget && rm -rf /var/lib/apt/lists/*
+COPY tools/container-mc.sh /usr/local/bin/mc
 RUN useradd --system --uid 900 --create-home --home-dir /var/lib/dfs dfs
+# Such files mount their volumes here. A new volume gets the owner of its mount point.
+RUN install -d -o dfs -g dfs /data /data1 /data2 /data3 /data4 /bitnami/minio/data
 COPY --from=build /opt/dfs /opt/dfs
 ENV PATH=/opt/dfs/bin:$PATH
 # Twisted writes its list of plugins once, which the user dfs could not.

@@ -12,6 +12,10 @@ services:
       - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too
     volumes:
       - data:/var/lib/dfs
+    healthcheck:
+      test: ["CMD", "curl", "-fsS", "http://127.0.0.1:9000/health"]
+      interval: 10s
+      start_period: 60s
     restart: unless-stopped
     stop_grace_period: 70s
 volumes:

@@ -1,6 +1,7 @@
 """A first S3 key and buckets from the environment, for a container that nobody logs in to.
 
-The environment is applied at every start.  What it does not name is left alone.
+The environment is applied at every start.  What it does not name is left alone.  MinIO's variables count where
+ours are not set.
 """
 
 from __future__ import annotations
@@ -12,14 +13,17 @@ from pathlib import Path
 
 from attrs import field, frozen
 
+from dfs.cli import minio_environment as minio
 from dfs.cli.errors import UsageError
 from dfs.client.api import Client, connect
+from dfs.client.cors import OPEN_CORS, CorsRule, with_cors
 from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.protocol.errors import Advice, Unavailable
 from dfs.protocol.messages import ChosenKey, Right
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.logins import Login, check_chosen, signing_key
+from dfs.protocol.values import Properties
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import text_of
 
@@ -28,13 +32,21 @@ PATIENCE = 10.0
 
 @frozen
 class FirstKey:
-    """``keys`` are an access key and its secret; ``buckets`` tells of each whether anyone may read it."""
+    """``keys`` are an access key and its secret; ``buckets`` tells of each whether anyone may read it.
+
+    :ivar new_buckets: MinIO's, with what anyone may do.  They get that, and ``cors``, only when they are created.
+    :ivar variables: the names of those that all this comes from.
+    """
 
     keys: tuple[str, str] | None = field(repr=False)
     buckets: dict[str, bool]
+    new_buckets: dict[str, int]
+    cors: tuple[CorsRule, ...]
+    variables: tuple[str, ...]
+    _created: set[str] = field(factory=set, init=False)  # a second try must finish what the first one began
 
     def __bool__(self) -> bool:
-        return bool(self.keys or self.buckets)
+        return bool(self.keys or self.buckets or self.new_buckets)
 
     async def provide(self, admin: Login, runtime: Runtime, complain: Callable[[str], None]) -> bool:
         """Give the keys to admin, and create the buckets.  Returns False if it should be tried again."""
@@ -43,7 +55,7 @@ class FirstKey:
                 async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
                     await self._apply(client, runtime.wall_time())
         except DFSError as error:
-            complain(f"cannot apply DFS_ACCESS_KEY and DFS_BUCKETS: {error.message}")
+            complain(f"cannot apply {', '.join(self.variables)}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
 
@@ -57,6 +69,13 @@ class FirstKey:
                 rule.prefix == f"{name}/" and rule.rights & Right.READ for rule in await client.users.public()
             ):
                 await client.users.set_public(f"{name}/", Right.READ)
+        for name, rights in self.new_buckets.items():
+            if not (await client.folders.info(name)).exists:
+                self._created.add(name)
+                with suppress(FileExists):
+                    await client.folders.make(name, with_cors(Properties(), self.cors))
+            if rights and name in self._created:
+                await client.users.set_public(f"{name}/", rights)
 
 
 async def _provide_keys(client: Client, access_key: str, secret: str, day: str) -> None:
@@ -73,16 +92,35 @@ async def _provide_keys(client: Client, access_key: str, secret: str, day: str) 
     await client.users.new_key(ADMIN.name, s3_keys=(access_key, secret))
 
 
-def from_environment(environment: Mapping[str, str]) -> FirstKey:
+def from_environment(environment: Mapping[str, str], reads_minio: bool = False) -> FirstKey:
     """Call it before anything is started.  Blocks; raises UsageError."""
-    access_key, secret = environment.get("DFS_ACCESS_KEY", ""), environment.get("DFS_SECRET_KEY", "")
+    environment = {name: value for name, value in environment.items() if reads_minio or name.startswith("DFS_")}
+    keys, names = _keys(environment)
+    buckets = {}
+    for word in environment.get("DFS_BUCKETS", "").replace(",", " ").split():
+        if not is_bucket_name(name := word.removesuffix(":public")):
+            raise UsageError(f"DFS_BUCKETS: {word!r} is not NAME or NAME:public", BUCKET_NAMES)
+        buckets[name] = name != word
+    new_buckets = {} if buckets else minio.default_buckets(environment.get(minio.BUCKETS, ""))
+    names += ["DFS_BUCKETS"] if buckets else [minio.BUCKETS] if new_buckets else []
+    cors = OPEN_CORS if environment.get(minio.ORIGINS, "") in ("", "*") else ()
+    return FirstKey(keys, buckets, new_buckets, cors, tuple(names))
+
+
+def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, list[str]]:
+    """Both are ours, or both MinIO's.  With the names of their variables."""
+    names = ["DFS_ACCESS_KEY", "DFS_SECRET_KEY"]
+    access_key, secret = (environment.get(name, "") for name in names)
     try:
         if path := environment.get("DFS_SECRET_KEY_FILE"):
             if secret:
                 raise UsageError("set DFS_SECRET_KEY or DFS_SECRET_KEY_FILE, not both")
             secret = text_of(Path(path).read_bytes()).rstrip("\r\n")
+        if not (access_key or secret or path):
+            access_key, names[0] = minio.read_key(environment, minio.USER)
+            secret, names[1] = minio.read_key(environment, minio.PASSWORD)
         if bool(access_key) != bool(secret):
-            raise UsageError("set both DFS_ACCESS_KEY and DFS_SECRET_KEY, or neither")
+            raise UsageError(f"set both {' and '.join(names)}, or neither")
         if access_key:
             check_chosen(ChosenKey(access_key, secret.encode()))
     except OSError as error:
@@ -90,10 +128,5 @@ def from_environment(environment: Mapping[str, str]) -> FirstKey:
     except UnicodeError:
         raise UsageError("the secret key must be UTF-8") from None
     except BadRequest as error:
-        raise UsageError(f"DFS_ACCESS_KEY, DFS_SECRET_KEY: {error.message}", error.hint) from None
-    buckets = {}
-    for word in environment.get("DFS_BUCKETS", "").replace(",", " ").split():
-        if not is_bucket_name(name := word.removesuffix(":public")):
-            raise UsageError(f"DFS_BUCKETS: {word!r} is not NAME or NAME:public", BUCKET_NAMES)
-        buckets[name] = name != word
-    return FirstKey((access_key, secret) if access_key else None, buckets)
+        raise UsageError(f"{', '.join(names)}: {error.message}", error.hint) from None
+    return ((access_key, secret), names) if access_key else (None, [])

@@ -11,7 +11,8 @@ from dfs.gateway.http import Request, Response
 from dfs.gateway.services import Services
 from dfs.runtime.locks import Lock
 
-LIVE = ("/health/live", "/minio/health/live")
+STARTED = "/minio/health/live"  # compose files start their applications by it, so it waits for the first key
+LIVE = ("/health/live", STARTED)
 READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 MAINTENANCE = "/minio/health/cluster", "maintenance=true"  # `mc ready --maintenance`: may a machine be stopped?
 FRESH = 1.0  # seconds for which all callers share one look at the cluster
@@ -45,6 +46,8 @@ class Probes:
         if request.path in READY:
             await locked(self._lock, self._look)
             word = self._word
+        elif request.path == STARTED and not await self._is_prepared():
+            word = "unavailable"
         if request.raw_query and word != "unavailable" and not self._spares_a_machine:
             word = "needed"
         headers = {"Content-Type": "text/plain", "Cache-Control": "no-store"}
@@ -59,9 +62,12 @@ class Probes:
                 self._word = "unavailable"
             self._looked = reactor.seconds()
 
-    async def _judge(self) -> str:
+    async def _is_prepared(self) -> bool:
         path = self._services.config.ready_file
-        if path and not await self._services.runtime.threads.run(_has_content, path):
+        return not path or await self._services.runtime.threads.run(_has_content, path)
+
+    async def _judge(self) -> str:
+        if not await self._is_prepared():
             return "unavailable"
         health = await self._services.health(counts=False)
         self._spares_a_machine = health.survives is not None and health.survives.without_pause.machines > 0

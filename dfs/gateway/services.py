@@ -39,7 +39,7 @@ class GatewayConfig:
     key_file: str = ""
     listen: str = ""
     https: str = ""
-    domain: str = ""
+    domains: tuple[str, ...] = ()
     external_url: str = ""
     advertise: str = ""
     replication: int | None = None
@@ -50,9 +50,12 @@ class GatewayConfig:
     disk_keys: DiskKeys | None = None
 
     def bucket_of(self, host: str) -> str:
-        """The bucket that a Host header names, "" where the path names it."""
-        name = host.lower().partition(":")[0]
-        return name.removesuffix(f".{self.domain}") if self.domain and name.endswith(f".{self.domain}") else ""
+        """The bucket that a Host header names, "" where the path names it.  The longest domain counts."""
+        if not self.domains:
+            return ""
+        name = "." + host.lower().partition(":")[0]
+        buckets = (name.removesuffix(f".{domain}")[1:] for domain in self.domains if name.endswith(f".{domain}"))
+        return min(buckets, key=len, default="")
 
 
 class Services:

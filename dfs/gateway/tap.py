@@ -21,6 +21,7 @@ from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
+from dfs.runtime.address import parse_domains
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
@@ -51,7 +52,7 @@ class Options(DaemonOptions):
         ["cert-key", None, None, "PEM file of the certificate's key; default: the file of --cert."],
         ["data", None, None, "Without --cert: folder for certificate.pem, which clients have to trust."],
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
-        ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
+        ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET; separate several by commas."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
         ["ledger", None, None, "Given by `dfs serve`: what this process shares with its other gateway processes."],
@@ -69,7 +70,7 @@ class Options(DaemonOptions):
             key_file=key_file,
             listen=self["listen"] or ("" if self["https"] else DEFAULT_LISTEN),
             https=self["https"] or "",
-            domain=(self["domain"] or "").lower(),
+            domains=parse_domains(self["domain"]) if self["domain"] else (),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),
@@ -81,8 +82,6 @@ class Options(DaemonOptions):
         )
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
-        if config.domain and not re.fullmatch(HOST, config.domain):
-            raise SettingError(f"--domain {config.domain} is not a host name; write it as in s3.example.org")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
             raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
         try:
@@ -120,7 +119,7 @@ class Options(DaemonOptions):
             return certificate.from_files(self.required("cert")[0], self["cert-key"] or self["cert"])
         interface = re.search(r"interface=([\d.]+)", config.https)
         given = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
-        named = [*filter(None, given), *([config.domain, f"*.{config.domain}"] if config.domain else [])]
+        named = [*filter(None, given), *(name for domain in config.domains for name in (domain, f"*.{domain}"))]
         hosts = [*certificate.own_hosts(), *named]
         folder = os.path.abspath(self["data"]) if self["data"] else ""
         if config.key_file and not (folder and certificate.is_self_signed(folder)):

@@ -15,6 +15,8 @@ from zope.interface import directlyProvides
 
 from dfs.runtime.errors import SettingError
 
+MAX_DOMAINS = 32
+
 CONNECT_TIMEOUT = 5.0
 """Seconds until an attempt to connect is given up."""
 
@@ -95,3 +97,14 @@ class _LookedUp:
             receiver.addressResolved(kind("TCP", host, portNumber))
         receiver.resolutionComplete()
         return self
+
+
+def parse_domains(text: str) -> tuple[str, ...]:
+    """Host names that are separated by commas, in lower case.  Raises SettingError."""
+    domains = tuple(dict.fromkeys(word.strip().lower().removesuffix(".") for word in text.split(",")))
+    for domain in domains:
+        if len(domain) > 250 or not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*", domain, re.ASCII):
+            raise SettingError(f"{domain!r} is not a host name; write it as in s3.example.org")
+    if len(domains) > MAX_DOMAINS:
+        raise SettingError(f"give at most {MAX_DOMAINS} domains")
+    return domains

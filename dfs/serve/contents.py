@@ -31,6 +31,7 @@ from dfs.serve.system import Folder, ISystem
 
 T = TypeVar("T")
 
+MINIO_FOLDER = ".minio.sys"
 RECOVER_FILE = "recover.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 NO_KEY = "has no usable key: name another disk of its cluster as well, and the key is copied from there"
@@ -193,6 +194,12 @@ def _why_unusable(folder: Folder, names: set[str]) -> str:
         strangers -= {f"{name}{end}" for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE) for end in ("", ".new")}
     if CHUNKS in strangers and KEY_FILE in strangers:
         return f"has lost its {DISK_FILE}: {records.KEEP}"
+    if MINIO_FOLDER in strangers:
+        hidden = os.path.join(path, ".dfs")  # MinIO would show any other name as a bucket
+        return (
+            f"holds MinIO's data, which dfs cannot read and has not changed: serve an empty folder, such as {hidden},"
+            " run MinIO beside it, and copy everything with `dfs import http://MINIO:PORT`"
+        )
     if strangers:
         return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
     if not folder.is_writable:

@@ -15,6 +15,7 @@ from ipaddress import ip_address
 
 from attrs import evolve
 
+from dfs.cli import minio_environment as minio
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
@@ -27,7 +28,7 @@ from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.sigterm import expect_sigterm
 from dfs.disk.real import memory_file
-from dfs.runtime.address import Address, parse_address, parse_addresses
+from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
@@ -65,6 +66,13 @@ def _door(text: str) -> str:
         if port.isdecimal() and 0 < int(port) < 65536:
             return str(Address(str(ip_address(host.strip("[]"))), int(port))) if host else port
     raise argparse.ArgumentTypeError(f"write {text!r} as a port such as 9000, or as in 127.0.0.1:9000")
+
+
+def _domains(text: str) -> str:
+    try:
+        return ",".join(parse_domains(text))
+    except SettingError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _name(text: str) -> str:
@@ -106,6 +114,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "processes": _processes,
     "gateway_processes": _gateway_processes,
     "address": _ip,
+    "domain": _domains,
     "metadata": _folder,
     "gateway": _door,
     "https": lambda text: text if text == "off" else _door(text),
@@ -123,6 +132,7 @@ def _flags(parser: Parser) -> None:
     add("--cert", metavar="FILE", help="your own certificate for HTTPS; it is read again when it changes")
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
     add("--external-url", metavar="URL", help="the address that S3 clients use, if that is a name or a proxy")
+    add("--domain", type=_domains, action="append", help="serve buckets as BUCKET.DOMAIN too; repeatable (DFS_DOMAIN)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
         "--mirror", metavar="'NAME TARGET ...'", type=_mirror, action="append", default=[],
@@ -149,6 +159,19 @@ def _flags(parser: Parser) -> None:
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
 
 
+def _read_variables(options: argparse.Namespace) -> list[str]:
+    """Fill in the flags that were not given.  Returns the names of the variables that were used."""
+    used = []
+    for name, variable in [*((name, f"DFS_{name.upper()}") for name in VARIABLES), ("domain", minio.DOMAIN)]:
+        if getattr(options, name) is None and (text := os.environ.get(variable)):
+            try:
+                setattr(options, name, VARIABLES[name](text))
+            except argparse.ArgumentTypeError as error:
+                raise UsageError(f"{variable}: {error}", "") from None
+            used.append(variable)
+    return used
+
+
 def _check(options: argparse.Namespace) -> None:
     if not options.names:
         raise UsageError("name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`")
@@ -166,12 +189,8 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("--recover goes with neither --join nor --install", "")
     if len(dict(options.mirror)) < len(options.mirror):
         raise UsageError("two mirrors have the same name", "a mirror has one target; add another with `dfs mirror add`")
-    for name, convert in VARIABLES.items():
-        if getattr(options, name) is None and (text := os.environ.get(f"DFS_{name.upper()}")):
-            try:
-                setattr(options, name, convert(text))
-            except argparse.ArgumentTypeError as error:
-                raise UsageError(f"DFS_{name.upper()}: {error}", "") from None
+    options.domain = options.domain and ",".join(options.domain)
+    options.variables = _read_variables(options)
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
     options.cert, options.cert_key = (path and os.path.abspath(path) for path in (options.cert, options.cert_key))
@@ -234,7 +253,7 @@ def doors_of(
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
-    flags = {"cert": options.cert, "cert-key": options.cert_key, "external-url": options.external_url}
+    flags = {name.replace("_", "-"): getattr(options, name) for name in ("cert", "cert_key", "external_url", "domain")}
     return GatewayAddresses(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
 
 
@@ -259,7 +278,9 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     keys, metadata = options.disk_keys, options.metadata or ""
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
     machine = Machine(given, runtime, tell)
-    first = from_environment(os.environ)
+    first = from_environment(os.environ, reads_minio=not options.install)
+    for note in minio.notes(os.environ, [*options.variables, *first.variables]):
+        tell(note)
     if options.install:
         if first:
             raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")

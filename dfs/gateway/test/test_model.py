@@ -3,6 +3,7 @@
 import os
 from itertools import pairwise
 
+from dfs.client import lifecycle as client_lifecycle
 from dfs.gateway.s3 import lifecycle
 from dfs.gateway.test.model import KEYS, PREFIXES, Sequence
 from dfs.gateway.test.simulated import GatewayCase
@@ -133,6 +134,7 @@ class ModelTests(GatewayCase):
 
     def test_lifecycle_rename_and_undo(self):
         """The same with rules of expiry, which read pages of two versions here, and with renames and undo."""
-        self.patch(lifecycle, "DAY_MS", 1000 * DAY)
+        for module in (lifecycle, client_lifecycle):
+            self.patch(module, "DAY_MS", 1000 * DAY)
         self.patch(expiry, "MAX_TOGETHER", 3)
         self.play(lambda seed: WholeSequence(self, "seeded", seed))

@@ -3,6 +3,7 @@
 bench/lab/test_serve.py tells the whole story on real file systems and networks.
 """
 
+import contextlib
 import json
 import os
 import random
@@ -12,7 +13,10 @@ import signal
 import ssl
 import subprocess
 import sys
+from http.client import HTTPConnection
 from pathlib import Path
+
+from cryptography import x509
 
 import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
@@ -264,6 +268,56 @@ class MoreTests(TrafficCase):
             self.until(lambda: is_ready(self.address(1), 9000), "the first 200")
             s3.put_object(Bucket=buckets[-1], Key="a", Body=b"text")
             served.stop()
+
+    def test_in_place_of_minio(self):
+        """MinIO's variables and health checks work, its data is left alone, and buckets are served by host name."""
+        host, (old,) = self.address(1), self.disks("old")
+        Path(old, ".minio.sys").mkdir(parents=True)
+        refused = self.start(["--address", host, old])
+        self.until(lambda: "nothing was changed" in refused.errors, "the refusal")
+        self.assertIn("dfs import", refused.errors)
+        self.assertEqual(os.listdir(old), [".minio.sys"])
+        self.dir = os.path.join(old, ".dfs")
+        served = self.start(
+            ["--address", host, self.dir],
+            MINIO_ROOT_USER="root", MINIO_ROOT_PASSWORD="root secret", MINIO_KMS_SECRET_KEY="kms secret",
+            MINIO_DEFAULT_BUCKETS="media:download; backups", MINIO_DOMAIN="example.test,s3.example.test",
+        )  # fmt: skip
+
+        def get(name, path):
+            with (
+                contextlib.closing(HTTPConnection(host, 9000, timeout=30)) as connection,
+                contextlib.suppress(ConnectionRefusedError),
+            ):
+                connection.request("GET", path, headers={"Host": f"{name}:9000", "Origin": "http://app.test"})
+                answer = connection.getresponse()
+                return answer.status, answer.read(), answer.getheader("Access-Control-Allow-Origin")
+            return 0, b"", None
+
+        self.until(lambda: get(host, "/minio/health/live")[0] == 200, "the first 200")
+        s3 = self.s3(f"http://{host}:9000", {"access_key_id": "root", "secret_access_key": "root secret"})
+        for bucket in ("backups", "media"):
+            s3.put_object(Bucket=bucket, Key="a", Body=b"picture")
+        for name, path in (
+            ("media.s3.example.test", "/a"),
+            ("media.example.test", "/a"),
+            ("s3.example.test", "/media/a"),
+        ):
+            self.assertEqual(get(name, path), (200, b"picture", "http://app.test"))
+        self.assertEqual(get("backups.example.test", "/a")[0], 403)
+        shown = x509.load_pem_x509_certificate(ssl.get_server_certificate((host, 9443)).encode())
+        names = shown.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        self.assertIn(x509.DNSName("*.s3.example.test"), names)
+        if shutil.which("curl"):
+            check = [ROOT / "tools" / "container-mc.sh", "ready", "local"]
+            subprocess.run(check, env=self.environment | {"DFS_ADDRESS": host}, check=True, capture_output=True)
+        self.assertIn("no page", self.dfs("cors", "media", "--off"))
+        self.assertIn(
+            "if tagged a=b and larger", self.dfs("expire", "media", "--after=1d", "--tag=a=b", "--larger-than=1")
+        )
+        served.stop()
+        self.assertEqual(served.errors.count("not used: MINIO_KMS_SECRET_KEY\n"), 1)
+        self.assertNotIn(" secret", served.errors)
 
     def test_retired_disk_has_no_key(self):
         """When `dfs retire` calls a disk safe to unplug, the keys are gone from it and it can be unmounted."""

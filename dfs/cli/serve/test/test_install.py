@@ -20,6 +20,11 @@ class UnitTests(SynchronousTestCase):
         self.assertIn("\n" + r"After=\x2emy\x2ddisks-\xc3\xa4\x201.mount \x2emy\x2ddisks.mount k.mount" + "\n", text)
         self.assertNotIn("Requires", text)
 
+    def test_domains(self):
+        """The unit has all of them."""
+        options = parse(["serve", "--install", "--domain=A.test,b.test", "--domain=c.test", "/disk"])
+        self.assertIn("--domain=a.test,b.test,c.test", install.unit_text(options, {}, "dfs"))
+
     def test_left_out(self):
         """A disk of this cluster that is there must be named.  A missing one, or one of the former unit, is told."""
         folder = Path(self.mktemp()).resolve()

@@ -1,0 +1,67 @@
+"""The variables of a MinIO container, so that a compose file needs only another image and command."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+from dfs.cli.errors import UsageError
+from dfs.cli.output import printable
+from dfs.client.names import BUCKET_NAMES, is_bucket_name
+from dfs.protocol.messages import Right
+from dfs.runtime.settings import text_of
+
+USER, PASSWORD, BUCKETS, DOMAIN = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS", "MINIO_DOMAIN"
+ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"
+SECRETS = "/run/secrets"
+MAX_FILE = 4096
+POLICIES: dict[str, int] = {
+    "none": 0,
+    "private": 0,
+    "download": Right.READ | Right.LIST,
+    "upload": Right.WRITE | Right.DELETE,
+    "public": Right.READ | Right.LIST | Right.WRITE | Right.DELETE,
+}
+"""What anyone may do after `mc anonymous set`."""
+
+
+def read_key(environment: Mapping[str, str], name: str) -> tuple[str, str]:
+    """The value of USER or PASSWORD, and the variable that gave it.  Blocks; raises UsageError.
+
+    A file wins, and may be named as a Docker secret.  MinIO's image names files that need not exist."""
+    plain, variable = environment.get(name, ""), f"{name}_FILE"
+    if not (given := environment.get(variable)):
+        return plain, name
+    try:
+        with (secret if (secret := Path(SECRETS, given)).exists() else Path(given)).open("rb") as file:
+            text = text_of(file.read(MAX_FILE)).strip()
+    except OSError as error:
+        if plain and isinstance(error, FileNotFoundError):
+            return plain, name
+        raise UsageError(f"cannot read {variable}: {error.strerror}", "name a file that this user may read") from None
+    except UnicodeError:
+        raise UsageError(f"{variable} does not name a text", "save the file as UTF-8") from None
+    if not text:
+        raise UsageError(f"{variable} names an empty file", "write the key into it")
+    return text, variable
+
+
+def default_buckets(text: str) -> dict[str, int]:
+    """Of Bitnami's ``NAME[:POLICY],...``: what anyone may do in each.  Raises UsageError."""
+    buckets: dict[str, int] = {}
+    for word in re.findall(r"[^\s,;]+", text):
+        name, _, policy = word.partition(":")
+        if not is_bucket_name(name):
+            raise UsageError(f"{BUCKETS}: {name!r} cannot be a bucket", BUCKET_NAMES)
+        if policy and policy not in POLICIES:
+            raise UsageError(f"{BUCKETS}: {policy!r} is not a policy", f"use one of {', '.join(POLICIES)}")
+        buckets.setdefault(name, POLICIES[policy or "none"])
+    return buckets
+
+
+def notes(environment: Mapping[str, str], used: Collection[str]) -> list[str]:
+    """Sentences that name MinIO's variables.  They have no value, since many are secrets."""
+    names = sorted(name for name, value in environment.items() if name.startswith("MINIO_") and value)
+    groups = {"used": [n for n in names if n in used], "not used": [n for n in names if n not in used]}
+    return [f"variables of MinIO that are {how}: {printable(', '.join(own))}" for how, own in groups.items() if own]
