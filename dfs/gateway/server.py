@@ -17,6 +17,7 @@ from dfs.gateway.certificate import Certificate
 from dfs.gateway.console.metrics import Reporter
 from dfs.gateway.console.routes import Console, is_for_console, needs_first_gateway
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
+from dfs.gateway.minio import api as minio
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.probes import Probes, is_probe
@@ -65,6 +66,9 @@ class Gateway(Service):
             self._changes = changes
             self._s3.forget_buckets()
             self.services.forget_policies()
+            self.services.forget_signing_keys()
+        if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):
+            return await minio.respond(self.services, request)
         if is_probe(request) and not self._s3.hosted_bucket(request):
             return await self._probes.respond(request)
         if is_for_console(request) and not self._s3.hosted_bucket(request):

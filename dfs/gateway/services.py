@@ -101,6 +101,10 @@ class Services:
         if self._client is not None:
             self._client._context.policies.forget()
 
+    def forget_signing_keys(self) -> None:
+        if self._client is not None:
+            self._client.users._signing_keys.clear()
+
     async def _follow_key_file(self) -> None:
         """`dfs key rotate` writes a new key there, and ends the login that followed from the old one."""
         now = self.runtime.reactor.seconds()

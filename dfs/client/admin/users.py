@@ -14,14 +14,14 @@ from attrs import evolve
 
 from dfs.client.context import Context
 from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFailed
-from dfs.client.iam.policies import exact_policy
+from dfs.client.iam.policies import action_names, combined, exact_policy
 from dfs.client.iam.public import nearest_public
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, joined, policy_of_key
+from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_number
@@ -57,6 +57,19 @@ def right_names(rights: int) -> list[str]:
 def show_rule(rule: Rule) -> str:
     """As :func:`parse_rule` reads it."""
     return f"{rule.prefix or '*'}:{','.join(right_names(rule.rights))}"
+
+
+def show_permits(holder: User | m.NamedPolicy) -> list[str]:
+    """For people: each as a rule if one says the same, or else with the actions of S3."""
+    found = []
+    for permit in holder.allowed:
+        same = [rights for rights in range(1, 2 * Right.MANAGE) if actions_of(rights) == permit.actions]
+        found.append(show_rule(Rule(permit.prefix, same[0])) if same else _show_permit(permit))
+    return found + [f"not {_show_permit(permit)}" for permit in holder.denied]
+
+
+def _show_permit(permit: m.Permit) -> str:
+    return f"{permit.prefix or '*'}:{','.join(name.removeprefix('s3:') for name in action_names(permit.actions))}"
 
 
 def _rules(allow: Allow) -> tuple[Rule, ...]:
@@ -257,8 +270,7 @@ class Users:
         elif isinstance(allow, m.NamedPolicy):
             policy = evolve(allow, name=name)
         else:
-            permits = (m.Permit(rule.prefix, actions_of(rule.rights)) for rule in merged(_rules(allow)))
-            policy = m.NamedPolicy(name, joined(permits))
+            policy = combined(User(name, merged(_rules(allow))))
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, False), m.Done, False)
         return policy
 

@@ -7,7 +7,7 @@ There is one translation.  Where it cannot be exact it allows less or denies mor
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from attrs import evolve, frozen
@@ -27,8 +27,8 @@ from dfs.client.iam.document import (
     strings,
 )
 from dfs.protocol.messages import Action, NamedPolicy, Permit
-from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS, MAX_PERMITS, ON_OBJECTS, OWN_NAME, joined
-from dfs.protocol.messages.users import MAX_RULE_BYTES
+from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS, MAX_PERMITS, ON_OBJECTS, OWN_NAME, actions_of, joined
+from dfs.protocol.messages.users import MAX_RULE_BYTES, User
 
 EVERYTHING = (Permit("", ALL_ACTIONS),)
 _KEYS = {"Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"}
@@ -187,6 +187,17 @@ class _Statement:
             for each in buckets
             for prefix in prefixes
         )
+
+
+def combined(user: User, policies: Sequence[NamedPolicy] = ()) -> NamedPolicy:
+    """The user's rules and these policies as one policy."""
+    if user.admin:
+        return NamedPolicy(user.name, EVERYTHING, admin=True)
+    allowed = [Permit(rule.prefix, actions_of(rule.rights)) for rule in user.rules]
+    allowed += [permit for policy in policies for permit in policy.allowed]
+    denied = joined(permit for policy in policies for permit in policy.denied)
+    admin, denies_admin = any(each.admin for each in policies), any(each.denies_admin for each in policies)
+    return NamedPolicy(user.name, joined(allowed), denied, admin, denies_admin)
 
 
 def action_names(actions: int) -> list[str]:

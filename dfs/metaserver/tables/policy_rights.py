@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from attrs import evolve
 
-from dfs.protocol.messages.permits import ALL_ACTIONS, OWN_NAME, NamedPolicy, Permit, actions_of, joined
+from dfs.protocol.messages.permits import ALL_ACTIONS, NamedPolicy, Permit, actions_of, joined
 from dfs.protocol.messages.users import User
 
 
@@ -14,8 +14,9 @@ def with_policies(user: User, policies: Sequence[NamedPolicy]) -> User:
     """An admin could lift any denial, so a policy makes an admin only of a user who is denied nothing."""
     if user.admin or not policies:
         return user
-    allowed = _for(user, (permit for policy in policies for permit in policy.allowed))
-    denied = _for(user, (permit for policy in policies for permit in policy.denied))
+    own = [policy.for_user(user.name) for policy in policies]
+    allowed = joined(permit for policy in own for permit in policy.allowed)
+    denied = joined(permit for policy in own for permit in policy.denied)
     if denied:
         return evolve(user, rules=(), allowed=joined((*_permits(user), *allowed)), denied=denied)
     is_admin = any(policy.admin for policy in policies) and not any(policy.denies_admin for policy in policies)
@@ -40,7 +41,3 @@ def _permits(user: User) -> tuple[Permit, ...]:
     if user.admin:
         return (Permit("", ALL_ACTIONS),)
     return (*(Permit(rule.prefix, actions_of(rule.rights)) for rule in user.rules), *user.allowed)
-
-
-def _for(user: User, permits: Iterable[Permit]) -> tuple[Permit, ...]:
-    return joined(Permit(each.prefix.replace(OWN_NAME, user.name), each.actions) for each in permits)

@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterable
 from typing import Annotated
 
+from attrs import evolve
+
 from dfs.codec.fields import U64, AtMost, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
@@ -127,6 +129,14 @@ class NamedPolicy:
     denies_admin: bool = False
     text: Annotated[str, Text(MAX_POLICY_TEXT)] = ""
     origin: Origin = ""
+
+    def for_user(self, name: str) -> NamedPolicy:
+        """With this name in place of OWN_NAME, and without its text."""
+        allowed, denied = (
+            joined(Permit(each.prefix.replace(OWN_NAME, name), each.actions) for each in permits)
+            for permits in (self.allowed, self.denied)
+        )
+        return evolve(self, allowed=allowed, denied=denied, text="")
 
     def means(self, other: NamedPolicy) -> bool:
         """Whether both allow and deny the same."""

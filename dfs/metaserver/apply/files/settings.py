@@ -37,7 +37,6 @@ from dfs.protocol.messages.folders import (
     Versioning,
     top_folder,
 )
-from dfs.protocol.messages.permits import OWN_NAME
 from dfs.protocol.messages.public import Public
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
@@ -198,7 +197,7 @@ def _is_granted(state: Transaction, folder: str) -> bool:
         assert account is not None
         names = (*account.terms.policies, *(key.info.terms.policy for key in account.keys))
         policies = filter(None, (state.get(NAMED_POLICIES, each) for each in names if each))
-        prefixes = [permit.prefix.replace(OWN_NAME, name) for policy in policies for permit in policy.allowed]
+        prefixes = [permit.prefix for policy in policies for permit in policy.for_user(name).allowed]
         if any(prefix.startswith(folder) for prefix in (*prefixes, *(rule.prefix for rule in account.user.rules))):
             return True
     return False

@@ -1,0 +1,8 @@
+"""MinIO's admin API, as far as `mc` needs it for users, policies, keys and quotas (doc/mc.md).
+
+api       the table of calls; authenticates an admin and answers errors
+call      one request, as a call sees it
+sealing   the encryption of bodies
+users, policies, keys, cluster
+          the calls
+"""
