@@ -4,36 +4,50 @@ from __future__ import annotations
 
 import argparse
 import getpass
+import json
 import sys
 import time
 from typing import Any
+
+from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.commands.status import AT_REST, OPEN
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.users import show_rule
+from dfs.client.admin.users import show_permits, show_rule
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
+from dfs.client.iam.policies import policy_text
 from dfs.client.logins import Login
-from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, User
+from dfs.protocol.messages.permits import MAX_POLICY_TEXT, is_policy_name
+from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, User, UserTerms
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.units import format_duration
 
+NO_TERMS = UserTerms()
 MAX_INPUT = 4096
 PROTECTION = {True: "protected: nobody gets in without a login", False: OPEN}
 
 
-def describe(user: User) -> dict[str, Any]:
+def describe(user: User, terms: UserTerms = NO_TERMS) -> dict[str, Any]:
     """For ``--json``."""
-    return {"user": user.name, "admin": user.admin, "gateway": user.gateway, "allow": [*map(show_rule, user.rules)]}
+    always = {"user": user.name, "admin": user.admin, "gateway": user.gateway, "allow": [*map(show_rule, user.rules)]}
+    return always | _given(
+        policies=terms.policies, disabled=terms.disabled, origin=terms.origin, by_policies=show_permits(user)
+    )
 
 
-def rights(user: User) -> str:
+def _given(**fields: object) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value}
+
+
+def rights(user: User, terms: UserTerms = NO_TERMS) -> str:
     """For people."""
-    words = ["gateway"] * user.gateway + [printable(show_rule(rule)) for rule in user.rules]
-    return "everything" if user.admin else " ".join(words) or "none"
+    words = ["gateway"] * user.gateway + [*map(show_rule, user.rules), *show_permits(user)]
+    words += [f"policy {name}" for name in terms.policies]
+    return "(disabled) " * terms.disabled + ("everything" if user.admin else printable(" ".join(words)) or "none")
 
 
 def secrets(login: Login) -> dict[str, str]:
@@ -59,19 +73,30 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             _show_accounts(await users.list(), options.json)
         case "add":
             allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
-            if not (allow or admin or gateway):
+            if not (allow or admin or gateway or options.policy):
                 raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
             adding = users.add(
-                options.user, allow, admin=admin, gateway=gateway, lifetime=options.seconds, s3_keys=options.s3_keys
+                options.user,
+                allow,
+                admin=admin,
+                gateway=gateway,
+                lifetime=options.seconds,
+                s3_keys=options.s3_keys,
+                policies=options.policy,
             )
             _show_login(await adding, options)
         case "key":
-            _show_login(await users.new_key(options.user, options.seconds, options.s3_keys), options)
+            settings = KeySettings(KeyTerms(options.policy or ""))
+            _show_login(await users.new_key(options.user, options.seconds, options.s3_keys, settings), options)
         case "change":
-            if (options.allow, options.admin, options.gateway) == (None, None, None):
-                raise UsageError("say what to change", "see dfs user change --help")
-            changed = await users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
-            _say(options, describe(changed), f"rights of {changed.name}: {rights(changed)}")
+            await _change(client, options)
+        case "enable" | "disable":
+            is_on = options.action == "enable"
+            await users.enable(options.user, None if options.key is None else await _key(client, options.key), is_on)
+            what = f"{options.key} of {options.user}" if options.key else options.user
+            _say(
+                options, {"user": options.user, "key": options.key, "disabled": not is_on}, f"{options.action}d {what}"
+            )
         case "revoke":
             await users.revoke(options.user, None if options.key is None else await _key(client, options.key))
             text = f"revoked {options.key or 'all keys'} of {options.user}"
@@ -80,6 +105,60 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             await users.remove(options.user)
             _say(options, {"user": options.user, "removed": True}, f"removed {options.user}; the files stay")
     return 0
+
+
+async def _change(client: Client, options: argparse.Namespace) -> None:
+    has_rights = (options.allow, options.admin, options.gateway) != (None, None, None)
+    if options.policy or options.detach:
+        if absent := set(options.detach).difference((await client.users.get(options.user)).terms.policies):
+            raise UsageError(f"{options.user} does not have the policy {min(absent)!r}", "see `dfs user list`")
+        await client.users.change_terms(options.user, attach=options.policy, detach=options.detach)
+    elif not has_rights:
+        raise UsageError("say what to change", "see dfs user change --help")
+    account = await client.users.get(options.user)
+    changed, terms = account.user, account.terms
+    if has_rights:
+        changed = await client.users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
+        terms = UserTerms(terms.policies, terms.disabled)
+    _say(options, describe(changed, terms), f"rights of {changed.name}: {rights(changed, terms)}")
+
+
+async def policy(client: Client, options: argparse.Namespace) -> int:
+    """`dfs user policy`."""
+    users, name = client.users, options.policy
+    if options.off:
+        await users.remove_policy(name)
+        _say(options, {"policy": name, "removed": True}, f"removed the policy {name}")
+        return 0
+    if options.allow is not None:
+        found = [await users.set_policy(name, options.allow)]
+    else:
+        found = [await users.policy(name)] if name else await users.policies()
+    rows: list[tuple[str, ...]] = [("policy", "rights")]
+    for each in found:
+        if options.json:
+            print_json({"policy": each.name, "admin": each.admin, "document": json.loads(policy_text(each))})
+        rows.append((each.name, "everything" if each.admin else printable(" ".join(show_permits(each))) or "none"))
+    if not options.json:
+        print(table(rows))
+    return 0
+
+
+def _read_document(options: argparse.Namespace) -> None:
+    if not options.policy and (options.allow or options.file is not None or options.off):
+        raise UsageError("name the policy", "as in `dfs user policy reports --allow reports/:read,list`")
+    if options.file is not None:
+        try:
+            with open(options.file, "rb") as file:
+                options.allow = file.read(MAX_POLICY_TEXT + 1)
+        except OSError as error:
+            raise UsageError(f"cannot read {options.file}: {error.strerror}", "") from None
+
+
+def _policy_name(text: str) -> str:
+    if not is_policy_name(text):
+        raise argparse.ArgumentTypeError("the name of a policy has 1 to 128 bytes, without blanks or commas")
+    return text
 
 
 async def _key(client: Client, text: str) -> int:
@@ -134,19 +213,22 @@ def _show_accounts(accounts: list[Account], as_json: bool) -> None:
         if as_json:
             keys = [
                 {"id": access_key_id(key.number), "created_ms": key.created_ms, "expires_ms": key.expires_ms or None}
-                | ({"chosen_id": key.access_key} if key.access_key else {})
+                | _given(chosen_id=key.access_key, **asdict(key.terms))
                 for key in account.keys
             ]
-            print_json({**describe(account.user), "keys": keys})
+            print_json({**describe(account.user, account.terms), "keys": keys})
         shown = ["from the cluster's key"] * (account.user == ADMIN) + [*map(_show_key, account.keys)]
-        rows.append((account.user.name, rights(account.user), ", ".join(shown) or "none"))
+        rows.append((account.user.name, rights(account.user, account.terms), ", ".join(shown) or "none"))
     if not as_json:
         print(table(rows))
 
 
 def _show_key(key: KeyInfo) -> str:
     until = time.strftime(" until %Y-%m-%d %H:%M", time.localtime(key.expires_ms / 1000)) if key.expires_ms else ""
-    return (key.access_key or access_key_id(key.number)) + until
+    within = (
+        key.terms.policy and f" within {key.terms.policy if is_policy_name(key.terms.policy) else 'its own policy'}"
+    )
+    return (key.access_key or access_key_id(key.number)) + within + until + " (disabled)" * key.terms.disabled
 
 
 async def protect(client: Client, options: argparse.Namespace) -> int:
@@ -205,6 +287,14 @@ def _rights_flags(parser: Parser) -> None:
         metavar="PREFIX:RIGHTS",
         help="grant read, write, list, delete, all or manage on a prefix, as in reports/:read,list; can be repeated",
     )
+    parser.add_argument(
+        "--policy",
+        action="append",
+        default=[],
+        type=_policy_name,
+        metavar="NAME",
+        help="attach a named policy; can be repeated",
+    )
     parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="let the user do everything")
     parser.add_argument(
         "--gateway",
@@ -221,6 +311,31 @@ def _add_user_flags(parser: Parser) -> None:
 def _user_key_flags(parser: Parser) -> None:
     _user_flags(parser)
     _new_key_flags(parser)
+    parser.add_argument(
+        "--policy", type=_policy_name, metavar="NAME", help="the key may do only what this policy allows too"
+    )
+
+
+def _change_flags(parser: Parser) -> None:
+    _rights_flags(parser)
+    parser.add_argument(
+        "--detach", action="append", default=[], metavar="NAME", help="take a named policy away; can be repeated"
+    )
+
+
+def _enable_flags(parser: Parser) -> None:
+    _user_flags(parser)
+    parser.add_argument("--key", metavar="ID", help="only this key (see dfs user list)")
+
+
+def _policy_flags(parser: Parser) -> None:
+    parser.add_argument("policy", nargs="?", help="the policy's name; without it, all are listed")
+    change = parser.add_mutually_exclusive_group()
+    change.add_argument(
+        "--allow", action="append", metavar="PREFIX:RIGHTS", help="set it to these rules; can be repeated"
+    )
+    change.add_argument("--file", metavar="FILE", help="set it to this IAM document")
+    change.add_argument("--off", action="store_true", help="remove it")
 
 
 def _revoke_flags(parser: Parser) -> None:
@@ -246,12 +361,19 @@ USER = (
         "Create a user, and print the login and the S3 keys.",
         Command(user, _add_user_flags, before=_read_secret),
     ),
-    Action("change", "Change a user's rights. --allow replaces all rules.", Command(user, _rights_flags)),
+    Action("change", "Change a user's rights. --allow replaces all rules.", Command(user, _change_flags)),
     Action(
         "key",
         "Create another login for a user. The older ones keep working.",
         Command(user, _user_key_flags, before=_read_secret),
     ),
+    Action(
+        "policy",
+        "List, set or remove named policies. A change applies to all who have the policy.",
+        Command(policy, _policy_flags, before=_read_document),
+    ),
+    Action("disable", "Stop a user or a key from working, until it is enabled.", Command(user, _enable_flags)),
+    Action("enable", "Let a disabled user or key work again.", Command(user, _enable_flags)),
     Action("revoke", "Revoke a user's keys at once. The user and the rights remain.", Command(user, _revoke_flags)),
     Action("remove", "Remove a user and all of the user's keys.", Command(user, _user_flags)),
 )

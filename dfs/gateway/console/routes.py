@@ -93,6 +93,10 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST key": access.add_key,
     "POST revoke": access.revoke_key,
     "POST rights": access.change_rights,
+    "POST attach": access.attach,
+    "POST enable": access.enable,
+    "POST policy": access.set_policy,
+    "POST remove-policy": access.remove_policy,
     "POST quota": access.set_quota,
 }
 STATUSES: dict[type[DFSError], int] = {FileExists: 409, HistoryGone: 410}  # where they differ from S3's

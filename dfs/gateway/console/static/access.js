@@ -1,11 +1,11 @@
-// The page of admins: users with their rights and keys, buckets with their quotas.
+// The page of admins: users with their rights and keys, policies, buckets with their quotas.
 
 import { newFolder } from "./actions.js";
 import { get, post, session } from "./api.js";
 import { folderLink, settingsLink } from "./links.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import {
-  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, prose, size, table, toast,
+  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
 } from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
@@ -19,7 +19,7 @@ export async function accessPage(element) {
 
 async function load() {
   const rules = await publicRules(), exposed = publicLines(rules, "", load);
-  const { users, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
+  const { users, policies, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
   const open = (name) => {
     current = name;
@@ -29,15 +29,18 @@ async function load() {
     h("div.stack", {},
       h("div.row", {}, h("h2", {}, "Who has a key"), button("New key", newUser, "primary")),
       table(["Name", "May use"], users.map((each) => h(each === user ? "tr.chosen" : "tr", {}, cells(
-        button(each.name, () => open(each.name), "bare"),
-        role(each) || each.rules.map((rule) => h("div", {}, place(rule))))))),
+        [button(each.name, () => open(each.name), "bare"), each.disabled && tag("disabled")],
+        role(each) || [each.rules.map((rule) => h("div", {}, place(rule))),
+          each.policies.map((policy) => h("div", {}, `policy ${policy}`))])))),
       h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
       buckets.length ? table(["Name", "Stored", "Quota"], buckets.map((each) => bucketRow(each, rules)))
         : h("p.soft", {}, "There are none yet."),
       more && h("p.soft", {}, "There are more: dfs du shows all."),
       h("div.row", {}, h("h2", {}, "Without a key"), button("Make public", () => makePublic("", load))),
-      exposed.length ? exposed : h("p.soft", {}, "Nothing is public.")),
-    user && userDetails(user)),
+      exposed.length ? exposed : h("p.soft", {}, "Nothing is public."),
+      h("div.row", {}, h("h2", {}, "Policies"), button("New policy", () => editPolicy())),
+      table(["Name", "Allows"], policies.map(policyRow))),
+    user && userDetails(user, policies)),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
   if (focused) root.querySelector(`[aria-label="${CSS.escape(focused)}"]`)?.focus();
 }
@@ -65,7 +68,42 @@ function bucketRow({ folder, bytes, quota, in_s3 }, rules) {
     button(limit || "Set a quota", edit, "bare")));
 }
 
-function userDetails(user) {
+function policyRow(policy) {
+  const { name, rights, built_in } = policy;
+  const remove = () => dialog(`Delete the policy ${name}?`, h("p", {}, "That works only while nobody has it."),
+    "Delete", () => change("remove-policy", { name }));
+  return h("tr", {}, cells(
+    built_in ? name : [button(name, () => editPolicy(policy), "bare"), button("Delete", remove, "bare")],
+    rights.length ? rights.map((line) => h("div", {}, line.replaceAll(",", ", "))) : "no files"));
+}
+
+function editPolicy(policy) {
+  const text = policy ? JSON.stringify(JSON.parse(policy.text), null, 1) : "";
+  dialog(policy ? `The policy ${policy.name}` : "New policy", [
+    !policy && field("Name", { name: "name", required: true }),
+    h("label", {}, "One rule on each line, or an IAM document",
+      h("textarea", { name: "text", rows: 12, required: true, placeholder: "reports/:read,list" }, text)),
+    h("p.soft", {}, "It applies at once to everyone who has a policy of this name."),
+  ], "Save", (values) => change("policy", { name: policy?.name ?? values.name.trim(), text: values.text }));
+}
+
+function attached({ name, policies: own }, policies) {
+  const others = policies.filter((each) => !own.includes(each.name)).map((each) => [each.name, each.name]);
+  const attach = () => dialog(`Attach a policy to ${name}`, choice("Policy", "policy", [["", "choose one"], ...others]),
+    "Attach", ({ policy }) => policy && change("attach", { name, policy, on: true }));
+  return [
+    own.map((policy) => h("div.row", {}, h("span.grow", {}, `Policy ${policy}`),
+      button("Detach", () => change("attach", { name, policy, on: false }), "bare"))),
+    h("p", {}, button("Attach a policy", attach, "bare")),
+  ];
+}
+
+const keyNotes = ({ label, policy, disabled, at, until }) => [
+  label, disabled && "disabled", policy && `within ${policy.includes(" ") ? "its own policy" : policy}`,
+  until ? `ends ${date(until)}` : `made ${date(at)}`,
+].filter(Boolean).join(", ");
+
+function userDetails(user, policies) {
   const { name } = user;
   // One right at a time, so that a page that is out of date gives back nothing that another admin took away.
   const allow = (prefix, rights, on) => change("rights", { name, prefix, rights, on });
@@ -81,20 +119,25 @@ function userDetails(user) {
   const end = (verb, what, action, body) => () => dialog(`${verb} ${what}?`,
     h("p", {}, "Programs and links that use it stop working within seconds. Files stay."),
       verb, () => change(action, body));
+  const toggle = ({ key = "", disabled }) =>
+    button(disabled ? "Enable" : "Disable", () => change("enable", { name, key, on: disabled }), "bare");
+  const keyRow = ({ key, chosen, ...terms }) => h("div.row", {}, h("code", {}, chosen || key),
+    h("small.grow", {}, keyNotes(terms)), toggle({ key, ...terms }),
+    button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"));
   return h("section.stack", {},
     h("div.row.selection", {}, h("h2", {}, name),
+      name !== "admin" && toggle(user),
       name !== "admin" && button("Remove", end("Remove", name, "remove-user", { name }), "bare")),
     role(user) ? h("p.soft", {}, `May do ${role(user)}.`) : [
       table(["In", ...Object.keys(RIGHTS)], user.rules.map((rule) => h("tr", {},
         cells(place(rule), ...Object.entries(RIGHTS).map(([word, bit]) => tick(rule, word, bit))))), "rights"),
       h("p", {}, button("Add a folder", addRule, "bare")),
+      attached(user, policies),
     ],
     h("h3", {}, "Keys"),
     name === "admin" &&
       h("p.soft", {}, prose("Its first key comes from the cluster key. `dfs login --s3` prints it.")),
-    user.keys.map(({ key, chosen, at, until }) => h("div.row", {}, h("code", {}, chosen || key),
-      h("small.grow", {}, until ? `ends ${date(until)}` : `made ${date(at)}`),
-      button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"))),
+    user.keys.map(keyRow),
     user.keys.length > 0 && h("p.soft", {}, "dfs does not record when a key was last used. ",
       "The audit log shows which key made each change."),
     h("p", {}, button("Add a key", async () => showKey(name, await post("key", { name })), "bare")));

@@ -166,7 +166,21 @@ class FilesTests(BrowserCase):
         self.sees("main", "10.0\xa0MiB")
         self.press("delete in family/", "checkbox")
         self.sees("#toast", "anna may not delete")
+        self.press("New policy")
+        self.page.get_by_label("One rule on each line").fill("reports/:read,list")
+        self.answer("Name", "auditors", "Save")
+        self.sees("main", "reports/:read, list")
+        self.press("Attach a policy")
+        self.page.locator("dialog select").select_option("auditors")
+        self.press("Attach")
+        self.sees("main", "Policy auditors")
+        self.page.get_by_role("button", name="Disable").first.click()
+        self.sees("main", "disabled")
         self.look("access")
+        self.press("Enable")
+        expect(self.page.locator("main")).not_to_contain_text("disabled")
+        self.press("Detach")
+        expect(self.page.locator("main")).not_to_contain_text("Policy auditors")
         return keys
 
     def as_another_user(self, keys):
