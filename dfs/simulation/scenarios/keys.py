@@ -88,6 +88,27 @@ async def protection_changes(env: Environment) -> None:
             await env.sleep(env.dice.between(0.5, 2))
 
 
+async def policy_changes(env: Environment) -> None:
+    """A changed policy and a disabled user hold at once, and under the next leader."""
+    users, admin = (await env.client.enter()).users, env.cluster.login
+    await env.put("box/file")
+    await users.set_policy("team", "box/:read")
+    env.cluster.login = await users.add("ann", policies=["team"])
+    ann = await env.cluster.client().enter()
+    env.cluster.login = admin
+    for _ in range(6):
+        prefix, is_on = env.dice.pick([("box/", True), ("box/", False), ("other/", True)])
+        await users.set_policy("team", f"{prefix}:read")
+        await users.enable("ann", on=is_on)
+        if env.dice.pick([True, False]):
+            (leader := await env.leader()).crash()
+            leader.start()
+        if prefix == "box/" and is_on:
+            await ann.stat("box/file")
+        else:
+            await refused(ann.stat("box/file"), PermissionDenied)
+
+
 async def long_read(env: Environment) -> None:
     """A download takes longer than its grant and its ticket last.  Chunk servers end it once the key is revoked."""
     users, admin = (await env.client.enter()).users, env.cluster.login
@@ -129,6 +150,7 @@ SCENARIOS = (
     Scenario("S43", "the cluster's key is rotated", rotation),
     Scenario("S43", "a node holds a retired key", shut_out, _SMALL),
     Scenario("S43", "protection goes off and on", protection_changes, _SMALL),
+    Scenario("S43", "policies change while leaders do", policy_changes, ClusterSettings(chunk_servers=3)),
     Scenario("S43", "a read outlasts its grant", long_read, _QUIET),
     Scenario("S43", "a server that cannot register checks tickets", unregistered, ClusterSettings(chunk_servers=3)),
 )

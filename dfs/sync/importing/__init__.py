@@ -1,0 +1,1 @@
+"""`dfs import`: brings buckets and users from another S3 service."""
