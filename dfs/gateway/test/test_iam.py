@@ -3,6 +3,7 @@
 import json
 from copy import deepcopy
 
+from dfs.client.s3_metadata import with_tags
 from dfs.gateway.minio.api import MAX_BODY, PREFIX
 from dfs.gateway.test.attempts import allowed, policy, statement
 from dfs.gateway.test.fuzz_iam import EXPORT, KEY, archive_of
@@ -52,6 +53,15 @@ class PolicyTests(IamCase):
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
         self.assertEqual((self.get("a"), outcome(s3.head_object, Key="a")), (b"part", "403"))
         self.assertEqual(s3.list_buckets()["Buckets"], [])
+
+    def test_bucket_properties(self):
+        """CORS and tags lie in one record, and the cluster tells their actions apart."""
+        s3, fs = self.ann(statement("PutBucketCors", "box"))
+        s3.put_bucket_cors(
+            **BOX, CORSConfiguration={"CORSRules": [{"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}]}
+        )
+        former = self.do(self.fs.folders.info("box/")).settings.properties
+        self.denied(fs.folders.set_properties("box/", with_tags(former, [("a", "b")]), former))
 
     def test_deny(self):
         """A denial holds against other policies and rules, and cannot be avoided by a move or by making it public."""

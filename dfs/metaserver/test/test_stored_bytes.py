@@ -17,8 +17,10 @@ from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
 from dfs.metaserver.tables import raft_snapshot, schema
+from dfs.metaserver.tables.records import AccountRecord, KeyRecord
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import FileNotFound, InternalError
+from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
 from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
 
@@ -48,6 +50,19 @@ class StoredBytesTests(SynchronousTestCase):
             value = sample(codec.layout, variant == "full", itertools.count(1))
             self.assertEqual(codec.encode(value).hex(), data, name)
             self.assertEqual(codec.decode(bytes.fromhex(data)), value)
+
+    def test_terms(self) -> None:
+        """Those of a user and of its keys follow the bytes of earlier releases."""
+        account = AccountRecord(
+            User("a"),
+            (KeyRecord(KeyInfo(1, 2, 3, "k", KeyTerms("p", True, "l", "d", "o")), 4, bytes(32)),),
+            UserTerms(("q",), True, "o"),
+        )
+        golden = (
+            "01000161000000000001000000000000000100000000000000020000000000000003000000040000000000000000000000000000"
+            "00000000000000000000000000000000000000016b0000000000000001700100016c00016400016f00010001710100016f"
+        )
+        self.assertEqual(schema.USERS.codec.decode(bytes.fromhex(golden)), account)
 
     def test_released_log(self) -> None:
         """A log that commit 051896f9 wrote gives the state hash that it gave there, so a mixed cluster agrees."""

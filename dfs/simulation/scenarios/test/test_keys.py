@@ -16,6 +16,10 @@ class KeyScenarios(ScenarioCase):
         """Clients with a login go on."""
         self.play("S43", "protection goes off and on")
 
+    def test_policy_changes(self):
+        """Policies and disabled users hold under each leader."""
+        self.play("S43", "policies change while leaders do")
+
     def test_long_read(self):
         """Tickets and grants are renewed until the key is revoked (S43)."""
         self.play("S43", "a read outlasts its grant")
