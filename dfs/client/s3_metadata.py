@@ -9,10 +9,10 @@ import mimetypes
 import re
 from base64 import b64encode
 from collections.abc import Sequence
-from email.utils import formatdate
 from functools import lru_cache
 from posixpath import splitext
 from urllib.parse import parse_qsl
+from wsgiref.handlers import format_date_time  # email.utils would slow the start of every command
 
 from dfs.client.errors import BadRequest
 from dfs.protocol.messages import FileInfo
@@ -46,7 +46,7 @@ class MetadataTooLarge(BadRequest):
 
 @lru_cache(256)
 def _http_date(second: int) -> str:
-    return formatdate(second, usegmt=True)
+    return format_date_time(second)
 
 
 def properties_of(info: FileInfo) -> Properties:
