@@ -35,7 +35,7 @@ classes.
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.cors import OPEN_CORS, CorsRule
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Locking, Retention, Schedule, Source
-from dfs.protocol.values import Lock, LockMode, OwnProperty, Properties
+from dfs.protocol.values import Lock, LockMode, OwnProperty, Properties, Provenance
 
 __all__ = [
     "OPEN_CORS",
@@ -49,6 +49,7 @@ __all__ = [
     "Locking",
     "OwnProperty",
     "Properties",
+    "Provenance",
     "Retention",
     "Schedule",
     "Source",

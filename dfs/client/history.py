@@ -310,9 +310,8 @@ class History:
                 newer = version
 
         async def erase(version: m.Version) -> None:
-            listed = version.name, version.version_id, version.changed_ms
             with suppress(FileNotFound, Locked):
-                await self._context.mutate(lambda operation: m.EraseOlderVersion(operation, *listed), m.Version)
+                await versions.erase_older(version)
 
         await self._for_each(older(), erase)
 

@@ -14,7 +14,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import Locking, Versioning
 from dfs.protocol.messages.history import Retention, Version, VersionPage
-from dfs.protocol.values import FileId, Properties, When
+from dfs.protocol.values import FileId, Properties, Provenance, When
 
 Answer = TypeVar("Answer")
 
@@ -61,12 +61,13 @@ class Versions:
         """The version id that an upload got, by the ``file_id`` of its result, even if it was replaced since."""
         return (await self._context.ask(m.GetFile(None, FileId(file_id), when=When()), m.FileInfo)).version_id
 
-    async def delete(self, name: str, *, if_version: int = 0) -> Version:
+    async def delete(self, name: str, *, if_version: int = 0, provenance: Provenance | None = None) -> Version:
         """Delete a name in a folder that has versions, and return the delete marker.  The name need not be there.
 
         :param if_version: only if the name has the file of this ``file_id``.
+        :param provenance: for admins, what the marker was at another service.  ``if_version`` 0 then means no file.
         """
-        return await self._change(m.MarkDeleted, Version, name, if_version)
+        return await self._change(m.MarkDeleted, Version, name, if_version, provenance)
 
     async def erase(self, name: str, version_id: int, *, bypass: bool = False) -> Version:
         """Remove one version or delete marker, and return it.  If the newest one left is a file, it has the name again.
@@ -76,9 +77,16 @@ class Versions:
         """
         return await self._change(m.EraseVersion, Version, name, version_id, bypass)
 
-    async def set_tags(self, name: str, version_id: int, properties: Properties, former: Properties) -> FileInfo:
+    async def erase_older(self, version: Version) -> Version:
+        """As :meth:`erase`, for one that was listed.  Raises FileNotFound if it is gone or has become the newest."""
+        listed = version.name, version.version_id, version.changed_ms
+        return await self._context.mutate(lambda operation: m.EraseOlderVersion(operation, *listed), Version)
+
+    async def set_tags(
+        self, name: str, version_id: int, properties: Properties, former: Properties, *, by_import: bool = False
+    ) -> FileInfo:
         """Give a version these properties, which may differ from its ``former`` ones in S3 tags only."""
-        return await self._change(m.SetProperties, FileInfo, name, 0, properties, former, version_id)
+        return await self._change(m.SetProperties, FileInfo, name, 0, properties, former, version_id, by_import)
 
     async def set_locking(self, folder: str, locking: Locking | None = None) -> None:
         """Allow locks in a top folder, for good, and set the default for new versions.  Needs the right `manage`.
@@ -95,6 +103,7 @@ class Versions:
         retention: Retention | None = None,
         legal_hold: bool | None = None,
         bypass: bool = False,
+        by_import: bool = False,
     ) -> FileInfo:
         """Change the lock of a version, or of the present file.  What is None stays; ``FileInfo.lock`` shows the lock.
 
@@ -103,7 +112,7 @@ class Versions:
 
         :raises FileNotFound, Locked:
         """
-        return await self._change(m.SetLock, FileInfo, name, version_id, retention, legal_hold, bypass)
+        return await self._change(m.SetLock, FileInfo, name, version_id, retention, legal_hold, bypass, by_import)
 
     async def _change(self, request: Callable[..., object], answer: type[Answer], name: str, *fields: Any) -> Answer:
         check_name(name)

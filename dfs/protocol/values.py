@@ -125,6 +125,29 @@ class CopiesChosenBy(enum.IntEnum):
 
 
 @record
+class Provenance:
+    """What a version or a delete marker was at the service that it comes from.  Only an admin may give one.
+
+    :ivar time_ms: the wall time at which it was written there.  It becomes the time of the file.
+    :ivar age_ms: how old it is by the clock of that service.  Rules of expiry count on from there.
+    :ivar import_id: names the import that brought it.  With 0 it is an ordinary write, and the rest does not count.
+    :ivar fingerprint: the number by which that import recognises the version.
+    :ivar is_null: it is the null version of its name, whether versioning is enabled or suspended.
+    :ivar is_amended: somebody else than the import has changed its tags or its lock.
+    """
+
+    time_ms: U64
+    age_ms: U64 = 0
+    import_id: U64 = 0
+    fingerprint: U64 = 0
+    is_null: bool = False
+    is_amended: bool = False
+
+
+FromElsewhere = Annotated[Provenance | None, Since(6)]
+
+
+@record
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
 
@@ -135,6 +158,11 @@ class FileSpec:
     lock: Lock | None = None
     copies: CopiesChosenBy = CopiesChosenBy.UNKNOWN
     fence: U64 | None = None
+    provenance: FromElsewhere = None
+
+    @property
+    def is_imported(self) -> bool:
+        return self.provenance is not None and bool(self.provenance.import_id)
 
 
 Spec = Annotated[FileSpec | None, Since(5)]

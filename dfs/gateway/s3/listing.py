@@ -40,6 +40,11 @@ def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup
     return Markup(f"<Key>{escape(key)}</Key><LastModified>{modified}</LastModified>{stored or ''}{more}")
 
 
+def _modified(info: FileInfo) -> str:
+    """A time from another service is listed as it was there, with its milliseconds."""
+    return (exact_timestamp if info.spec and info.spec.provenance else timestamp)(info.last_change_ms)
+
+
 def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[str, Any]:
     """The elements that all listings have."""
     encode, cut = encoder(call), len(call.folder)
@@ -65,7 +70,7 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
         await call.buckets.get(call.bucket)
     if not limit:
         page = FilePage((), b"")
-    objects = [_object(encode(info.name[cut:]), timestamp(info.last_change_ms), info, more) for info in page.files]
+    objects = [_object(encode(info.name[cut:]), _modified(info), info, more) for info in page.files]
     elements = _common(call, page.folders, bool(page.token)) | {"Contents": objects}
     return elements, max([*page.folders[-1:], *(info.name for info in page.files[-1:])])[cut:] if page.token else None
 

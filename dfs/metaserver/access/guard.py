@@ -201,6 +201,8 @@ def _has(user: User, need: Need) -> bool:
 def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
     """:param is_named: the request has the name, so the sentence may tell it."""
     right, subject = need
+    if not right:
+        return PermissionDenied(f"permission denied: only an admin may do this, and {user.name} is none", ASK_ADMIN)
     name = subject.prefix if isinstance(subject, Below) else subject
     if user.allowed and user.may(right, str(name)):
         sentence = f"permission denied: the policies of {user.name} do not allow this action"

@@ -161,7 +161,9 @@ def file_age_ms(file: FileRecord, time_ms: int, first_offset_ms: int) -> int:
 
     :param first_offset_ms: of the first row of CLOCKS, or 0 without one.
     """
-    return age_ms(file.aged_from, time_ms) if file.aged_from else time_ms + first_offset_ms - file.created_ms
+    if file.aged_from:
+        return age_ms(file.aged_from, time_ms) + (file.past.former_age_ms or 0)
+    return time_ms + first_offset_ms - file.created_ms
 
 
 # ---- locks

@@ -174,24 +174,29 @@ class VersionLook:
                 self.rank += 1
                 own = (r for r in rules if r.older_after_ms and self.rank > r.keep_older and covers(r, version))
                 rule = min(own, key=lambda rule: rule.older_after_ms, default=None)
-                if rule and self._judge(store, version, self.newer[1], rule.older_after_ms) <= now_ms:
+                if rule and self._judge(store, version, _came_ms(*self.newer), rule.older_after_ms) <= now_ms:
                     self.old.append((version, rule if rule.filter else None))
             self.newer = version, stamp
         self.is_over = len(page) < PAGE
         if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
             ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
-            if ages and self._judge(store, *self.newer, min(ages)) <= now_ms:
+            if ages and self._judge(store, self.newer[0], _came_ms(*self.newer), min(ages)) <= now_ms:
                 self.old.append((self.newer[0], None))
 
-    def _judge(self, store: IKeyValueStore, version: Version, since: int, age_ms: int) -> int:
+    def _judge(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
         """Note when it expires, and return that.  One under a legal hold is looked at again when its lock changes."""
-        due_ms, lock = since // 1000 + age_ms, version.info and version.info.spec and version.info.spec.lock
+        due_ms, lock = max(0, since_ms + age_ms), version.info and version.info.spec and version.info.spec.lock
         if lock and version.info:
             if lock.legal_hold:
                 return NEVER
             due_ms = max(due_ms, _unlocked_ms(store, version.info.file_id))
         self.due_ms = min(due_ms, NEVER if self.due_ms is None else self.due_ms)
         return due_ms
+
+
+def _came_ms(version: Version, stamp: int) -> int:
+    """The cluster time at which it was written.  For an imported version that may be negative."""
+    return stamp // 1000 - (version.provenance.age_ms if version.provenance else 0)
 
 
 def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:

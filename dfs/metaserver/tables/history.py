@@ -248,7 +248,7 @@ def version_file(get: Get, name: str, version_id: int) -> tuple[int, FileRecord]
 def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -> m.Version:
     file = get(schema.FILES, row.file_id)
     info = None if file is None else describe(row.file_id, file, True)
-    return m.Version(name, row.version_id, is_latest, row.changed_ms, info)
+    return m.Version(name, row.version_id, is_latest, row.changed_ms, info, 0, row.marker_provenance)
 
 
 def versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:

@@ -23,7 +23,18 @@ from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User, UserTerms
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import MAX_NAME, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
+from dfs.protocol.values import (
+    MAX_NAME,
+    NOTHING,
+    FastHashes,
+    FromElsewhere,
+    Name,
+    PartKey,
+    Properties,
+    Provenance,
+    Replaces,
+    Spec,
+)
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
@@ -67,6 +78,7 @@ class History:
     :ivar deadline_ms: the cluster time before which its retention does not end.
     :ivar has_default_lock: its retention is its folder's default, so it stands for a duration and not for a date.
     :ivar aged_from: see FileRecord; it is set by a rename and by a change of properties, which move ``since``.
+    :ivar former_age_ms: how old it was at that stamp, because it comes from another service.
     :ivar origin: for a stand-in, also after it was restored, the id that its bytes were stored under.  That file
         had the digest ``origin_digest``, of which its ETag may be made.
     :ivar stand_in: the latest stand-in that it has left behind.
@@ -86,6 +98,7 @@ class History:
     order: Annotated[U64 | None, Since(6)] = None
     has_default_lock: Annotated[bool, Since(6)] = False
     aged_from: Annotated[U64 | None, Since(6)] = None
+    former_age_ms: Annotated[U64 | None, Since(6)] = None
 
 
 _NO_HISTORY = History()
@@ -125,6 +138,10 @@ class FileRecord:
     @property
     def past(self) -> History:
         return self.history or _NO_HISTORY
+
+    @property
+    def provenance(self) -> Provenance | None:
+        return self.spec.provenance if self.spec else None
 
     @property
     def order(self) -> int:
@@ -180,6 +197,7 @@ class VersionRecord:
     version_id: U64
     file_id: U64
     changed_ms: U64
+    marker_provenance: FromElsewhere = None
 
 
 @record

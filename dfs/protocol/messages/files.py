@@ -219,7 +219,8 @@ class FileInfo:
     ``created_ms`` is when its bytes were stored.  ``changed_ms`` is when it last got its name or other properties, or
     0 if that was the same moment; use :attr:`last_change_ms`.  ``version_id`` is its S3 version, 0 for "null".  A file
     that stands in for another one in the past has that one's id as its ``origin``, and its digest as
-    ``origin_digest``.  ``restored_ms`` is when it last came back from the past, or 0."""
+    ``origin_digest``.  ``restored_ms`` is when it last came back from the past, or 0.  For a file with a
+    Provenance, ``created_ms`` is its former time, and ``restored_ms`` is set if its age counts from a later one."""
 
     name: Name
     file_id: FileId
@@ -397,6 +398,7 @@ class SetProperties:
     properties: Properties
     former: Properties | None
     version_id: Annotated[U64 | None, Since(5)] = None  # change the tags of this S3 version
+    by_import: Annotated[bool, Since(6)] = False  # see Provenance.is_amended
 
 
 @record

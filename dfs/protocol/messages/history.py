@@ -15,7 +15,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
 from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
-from dfs.protocol.values import Lock, LockMode, Name
+from dfs.protocol.values import FromElsewhere, Lock, LockMode, Name, Provenance
 
 MAX_SNAPSHOTS = 1000  # of one folder
 FEED_MS = 7 * 86_400_000
@@ -178,6 +178,12 @@ class Version:
     changed_ms: U64
     info: FileInfo | None
     stamp: Annotated[U64, Since(6)] = 0
+    marker_provenance: FromElsewhere = None
+
+    @property
+    def provenance(self) -> Provenance | None:
+        """What it was at another service, if it comes from one."""
+        return self.info.spec.provenance if self.info and self.info.spec else self.marker_provenance
 
 
 @record
@@ -207,11 +213,12 @@ class VersionPage:
 @record
 class MarkDeleted:
     """Delete a name in a folder that has versions, and answer with the delete marker.  The name need not be there.
-    Refused where it has another file than ``file_id``; 0 is any."""
+    Refused where it has another file than ``file_id``; 0 is any, or with a ``provenance`` none."""
 
     operation: Operation
     name: Name
     file_id: U64
+    provenance: FromElsewhere = None
 
 
 @record
@@ -265,6 +272,7 @@ class SetLock:
     retention: Retention | None
     legal_hold: bool | None
     bypass: bool
+    by_import: Annotated[bool, Since(6)] = False  # see Provenance.is_amended
 
 
 # ---- the feed

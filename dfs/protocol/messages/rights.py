@@ -10,8 +10,10 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from dfs.protocol import messages as m
+from dfs.protocol.values import FileSpec
 
 READ, WRITE, LIST, DELETE, ANY = m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE, m.Right.ALL
+ONLY_ADMIN = m.Right(0)  # no rule gives it
 
 
 class Rank(enum.Enum):
@@ -65,7 +67,17 @@ def on_upload(request: Any) -> list[Need]:
 
 def to_upload(request: m.CreateUpload) -> list[Need]:
     """No right allows a backup of the metadata, so only an admin stores one."""
-    return [(m.Right(0) if request.part is not None and not request.part.owner else WRITE, request.name)]
+    is_backup = request.part is not None and not request.part.owner
+    return [(ONLY_ADMIN, request.name) if is_backup else to_write(request.name, request.spec)]
+
+
+def to_write(name: str, spec: FileSpec | None) -> Need:
+    """Only an admin sets the time of a file."""
+    return ONLY_ADMIN if spec is not None and spec.provenance else WRITE, name
+
+
+def to_upload_all(request: m.CreateUploads | m.ReserveUploads) -> list[Need]:
+    return [to_write(upload.name, upload.spec) for upload in request.uploads]
 
 
 def to_move(source: Subject, target: str, replace: bool) -> list[Need]:

@@ -29,6 +29,7 @@ from dfs.protocol.messages.rights import (
     DELETE,
     KEY_CHANGE,
     LIST,
+    ONLY_ADMIN,
     READ,
     WRITE,
     Below,
@@ -44,6 +45,8 @@ from dfs.protocol.messages.rights import (
     to_move,
     to_publish,
     to_upload,
+    to_upload_all,
+    to_write,
 )
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.values import Purpose, Role
@@ -101,10 +104,8 @@ def _inner(request: Any) -> Iterable[Need]:
 REQUESTS: dict[int, Entry] = {
     # uploads
     0x01: _client(m.CreateUpload, m.UploadGranted, changes(to_upload)),
-    0x0E: _client(m.CreateUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])),
-    0x7B: _client(
-        m.ReserveUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
-    ),
+    0x0E: _client(m.CreateUploads, m.UploadsGranted, changes(to_upload_all)),
+    0x7B: _client(m.ReserveUploads, m.UploadsGranted, changes(to_upload_all)),
     0x7C: _client(m.AbortReserved, m.ReservedAborted, changes(lambda r: [(WRITE, r.name)])),
     0x02: _client(m.ResumeUpload, m.UploadGranted, changes(on_upload)),
     0x03: _client(m.AllocateChunks, m.Placements, needs(on_upload)),
@@ -118,7 +119,7 @@ REQUESTS: dict[int, Entry] = {
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
     0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),
     0x07: _client(m.AbortUpload, m.Done, changes(on_upload)),
-    0x58: _client(m.BeginMultipart, m.MultipartUpload, changes(lambda r: [(WRITE, r.name)])),
+    0x58: _client(m.BeginMultipart, m.MultipartUpload, changes(lambda r: [to_write(r.name, r.spec)])),
     0x59: _client(m.CopyPart, m.Part, changes(lambda r: [(READ, r.source.name), (WRITE, r.name)])),
     0x5A: _client(m.CompleteMultipart, m.Completion, changes(lambda r: [(WRITE, r.name)])),
     0x5E: _client(m.AbortMultipart, m.Done, changes(lambda r: [(WRITE, r.name)])),
@@ -154,7 +155,9 @@ REQUESTS: dict[int, Entry] = {
     ),
     0x1C: _client(m.SetProperties, m.FileInfo, changes(lambda r: [(WRITE, r.name)])),
     0x1D: _client(
-        m.ComposeFile, m.FileInfo, changes(lambda r: [*((READ, each.name) for each in r.sources), (WRITE, r.target)])
+        m.ComposeFile,
+        m.FileInfo,
+        changes(lambda r: [*((READ, each.name) for each in r.sources), to_write(r.target, r.spec)]),
     ),
     # folders
     0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
@@ -182,7 +185,7 @@ REQUESTS: dict[int, Entry] = {
     0xED: _client(m.ListSnapshots, m.Snapshots, needs(lambda r: [(READ | LIST, Below(r.folder))])),
     0xEE: _client(m.SetVersioning, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
     0xEF: _client(m.ListVersions, m.VersionPage, needs(lambda r: [(LIST, Below(r.prefix))])),
-    0xF0: _client(m.MarkDeleted, m.Version, changes(lambda r: [(DELETE, r.name)])),
+    0xF0: _client(m.MarkDeleted, m.Version, changes(lambda r: [(ONLY_ADMIN if r.provenance else DELETE, r.name)])),
     0xF1: _client(m.EraseVersion, m.Version, changes(lambda r: past_lock(DELETE, r.name, r.bypass))),
     0xF2: _client(m.SetLocking, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
     0xF3: _client(

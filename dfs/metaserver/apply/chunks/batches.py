@@ -228,6 +228,8 @@ def add_ordinary(
         return False
     if upload.spec and (upload.spec.lock or names.is_fenced(state, upload.spec.fence)):
         return False
+    if upload.spec and upload.spec.provenance and state.has(schema.NULL_VERSIONS, upload.name):  # it may be locked
+        return False
     if not quota.fits(state, upload.name, item.length):
         return False
     tried = tuple(filterfalse(nodes.__contains__, reserved.nodes))

@@ -7,6 +7,7 @@
     expiry due                        files and versions are deleted by age; when each name is due
     names past extents                the one place where names change; files without a name; shared bytes
     snapshots versions locks feed     the past of a folder
+    provenance                        the time and the age that a version had at another service
     mirrors                           how far a copy in another place is
     quota settings                    what holds for a top folder
     following                         whose redundancy moved and shared bytes have

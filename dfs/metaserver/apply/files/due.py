@@ -81,7 +81,7 @@ def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord |
     if file is None or not (after_ms := expiry.lifetime_ms(rules, file)):
         return NEVER
     if file.aged_from:
-        return file.aged_from // 1000 + after_ms
+        return max(0, file.aged_from // 1000 + after_ms - (file.past.former_age_ms or 0))
     first = state.get(CLOCKS, *key) if (key := state.first(CLOCKS)) else None
     return max(0, file.created_ms - (first.number if first else 0) + after_ms)
 

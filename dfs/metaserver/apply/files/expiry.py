@@ -67,7 +67,7 @@ def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
     if not state.has_level(6):
         return wall_ms - file.created_ms
     if file.aged_from:
-        return clock.age_ms(file.aged_from, state.head.time_ms)
+        return clock.file_age_ms(file, state.head.time_ms, 0)
     first = state.get(schema.CLOCKS, *key) if (key := state.first(schema.CLOCKS)) else None
     return min(wall_ms - file.created_ms, clock.file_age_ms(file, state.head.time_ms, first.number if first else 0))
 

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import ComposeFile
-from dfs.metaserver.apply.files import due, extents, locks, names, past
+from dfs.metaserver.apply.files import due, extents, locks, names, past, provenance
 from dfs.metaserver.apply.files.uploads import check_version, named_file, new_id
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
@@ -139,6 +139,6 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
         if command.version_id is not None:
             raise BadRequest("only the tags of a version can be changed")
         return describe(file_id, names.relink(state, file_id, file, new, False), True)
-    names.retag(state, file_id, new)
+    names.retag(state, file_id, new := provenance.amended(new, command.by_import))
     due.changed(state, new.name, present[1] if (present := state.named_file(new.name)) else None)
     return describe(file_id, new, True)

@@ -10,9 +10,11 @@ far ahead is void, and the deadline alone ends that retention.
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from attrs import evolve, frozen
 
-from dfs.metaserver.apply.files import due
+from dfs.metaserver.apply.files import due, provenance
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
@@ -23,7 +25,7 @@ from dfs.protocol.errors import BadRequest, FileNotFound, Locked
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import Locking, top_folder
 from dfs.protocol.messages.history import LockSnapshot, SetLock
-from dfs.protocol.values import LAST_DATE_MS, FileSpec, Lock, LockMode
+from dfs.protocol.values import LAST_DATE_MS, FileSpec, Lock, LockMode, Provenance
 
 SLACK_MS = 1000  # by which cluster time may lag behind wall time
 UNLOCKED = Lock()
@@ -83,6 +85,13 @@ def check(state: Transaction, file: FileRecord, bypass: bool) -> None:
         check_lock(state, f"this version of {quoted(file.name)}", _term(state, file), bypass)
 
 
+def check_null_version(state: Transaction, name: str, coming: Provenance) -> None:
+    """An imported null version replaces the one that is there, even in a folder with locks.  Raises Locked."""
+    if coming.is_null:
+        with suppress(FileNotFound):
+            check(state, version_file(state.get, name, 0)[1], False)
+
+
 def _term(state: Transaction, file: FileRecord) -> Term:
     longest_ms = (state.folder(file.name).settings.locking or Locking()).longest_ms
     return Term(lock_of(file), file.past.deadline_ms, file.past.has_default_lock, longest_ms)
@@ -104,8 +113,17 @@ def _with_lock(file: FileRecord, term: Term) -> FileRecord:
 
 
 def check_wanted(state: Transaction, name: str, spec: FileSpec | None) -> None:
-    """Whether a new file can have the lock that it asks for.  Raises BadRequest."""
-    if spec is not None and (spec.lock is not None or not state.has_level(5)):
+    """Whether a new file can have the lock and the time that it asks for.  Raises BadRequest.
+
+    An imported lock is kept as it is, even if it has ended or is longer than a new one may be."""
+    if spec is not None and spec.provenance:
+        provenance.check(state, spec.provenance)
+    if spec is not None and spec.lock is not None and spec.is_imported:
+        _locking(state, name)
+        if bool(spec.lock.mode) != bool(spec.lock.until_ms) or spec.lock.until_ms > LAST_DATE_MS:
+            raise BadRequest("a retention needs a mode, and a date before the year 10000")
+        _check_clock(state, spec.lock)
+    elif spec is not None and (spec.lock is not None or not state.has_level(5)):
         _check_new(state, spec.lock or UNLOCKED, _locking(state, name).longest_ms)
 
 
@@ -121,11 +139,15 @@ def _check_new(state: Transaction, lock: Lock, longest_ms: int) -> None:
         raise BadRequest("a lock that has a date needs a mode: governance or compliance")
     if lock.mode and not state.wall_ms() < lock.until_ms <= LAST_DATE_MS:
         raise BadRequest("the date of a lock must lie in the future, and before the year 10000")
+    _check_clock(state, lock)
+    if lock.mode is LockMode.COMPLIANCE and lock.until_ms > state.wall_ms() + longest_ms + SLACK_MS:
+        raise BadRequest(f"a lock in compliance mode lasts at most {longest_ms / 86_400_000:.10g} days here")
+
+
+def _check_clock(state: Transaction, lock: Lock) -> None:
     if lock.mode and state.wall_ms() < clock.EARLIEST_MS <= lock.until_ms and state.has_level(6):
         year = clock.date_of(state.wall_ms()).year
         raise BadRequest(f"the cluster's clock shows {year}, so this lock would last too long", hint="set the clock")
-    if lock.mode is LockMode.COMPLIANCE and lock.until_ms > state.wall_ms() + longest_ms + SLACK_MS:
-        raise BadRequest(f"a lock in compliance mode lasts at most {longest_ms / 86_400_000:.10g} days here")
 
 
 def _deadline(state: Transaction, lock: Lock) -> int:
@@ -138,7 +160,8 @@ def begin(state: Transaction, file: FileRecord) -> FileRecord:
     if lock is UNLOCKED and (state.folder(file.name).settings.locking is None or not file.past.version_id):
         return file
     locking = _locking(state, file.name)  # it may have ended with the folder since the upload began
-    if is_default := bool(locking.mode and not lock.mode):
+    is_exact = file.spec is not None and file.spec.lock is not None and file.spec.is_imported
+    if is_default := bool(locking.mode and not lock.mode and not is_exact):
         lock = Lock(locking.mode, min(state.wall_ms() + locking.default_ms, LAST_DATE_MS), lock.legal_hold)
     return _with_lock(file, Term(lock, _deadline(state, lock), is_default and state.has_level(6)))
 
@@ -171,6 +194,7 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
     file_id, file = found
     what = f"this version of {quoted(name)}"
     file = _with_lock(file, changed(state, what, _term(state, file), command))
+    file = provenance.amended(file, command.by_import)
     state.put_file(file_id, file)
     due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
     return describe(file_id, file)

@@ -12,13 +12,14 @@ from attrs import evolve
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
-from dfs.metaserver.apply.files import due, feed, following, locks, past, quota, settings, versions
+from dfs.metaserver.apply.files import due, feed, following, locks, past, provenance, quota, settings, versions
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
 from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
 from dfs.protocol.errors import Fenced
 from dfs.protocol.messages.history import ChangeKind, Version
+from dfs.protocol.values import Provenance
 
 COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves nothing.
 
@@ -41,7 +42,7 @@ def link(
 ) -> FileRecord:
     """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
 
-    Raises QuotaExceeded, Fenced, and BadRequest for a lock that the folder does not allow.
+    Raises QuotaExceeded, Fenced, Locked, and BadRequest for a lock that the folder does not allow.
 
     :param is_restoring: the file is newer than the backup that these tables came from.  It fitted the quota then, and
         the file that had the name may have been renamed instead of replaced, so that one is spared.
@@ -49,21 +50,25 @@ def link(
     if file.spec is not None and file.spec.fence:
         check_fence(state, file.spec.fence)
         file = evolve(file, spec=evolve(file.spec, fence=None))
+    if coming := file.spec.provenance if file.spec else None:
+        locks.check_null_version(state, file.name, coming)
+        file = provenance.dated(state, file, coming)
     if (former := state.named_file(file.name)) is not None:
         _take_name(state, former[1])
-        past.keep(state, *former, versions.outlives(state, former[1]), is_restoring)
-        file = _changed(state, file, _last_change(state, former[1]) + 1)
+        past.keep(state, *former, versions.outlives(state, former[1], coming), is_restoring)
+        if not (coming and coming.import_id):
+            file = _changed(state, file, _last_change(state, former[1]) + 1)
     if state.has_level(5):
-        file = locks.begin(state, versions.begin(state, file))
+        file = locks.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
     return _give_name(state, file_id, file, checks_quota and not is_restoring)
 
 
-def unlink(state: Transaction, file_id: int, file: FileRecord) -> Version:
+def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenance | None = None) -> Version:
     """The file is deleted: it loses its name and joins the past.  Returns what :func:`vacate` does."""
     _take_name(state, file)
-    past.keep(state, file_id, file, versions.outlives(state, file))
-    return vacate(state, file.name, file)
+    past.keep(state, file_id, file, versions.outlives(state, file, coming))
+    return vacate(state, file.name, file, coming)
 
 
 def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
@@ -73,9 +78,9 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
         _take_name(state, file)
     is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
     stand_in = past.leave_stand_in(state, file_id, file, is_version)
-    new = evolve(locks.without(new), ends_ms=0, history=_lineage(file, stand_in))
+    new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_lineage(file, stand_in))
     if is_live and state.has_level(6):
-        new = evolve(new, history=evolve(new.past, aged_from=file.aged_from))
+        new = evolve(new, history=evolve(new.past, aged_from=file.aged_from, former_age_ms=file.past.former_age_ms))
     if not is_live:
         # The quota has counted the bytes of a version already, so it does not stand in the way of an undo.
         new, checks_quota = _restored(state, new), not (is_version and new.name == file.name and state.has_level(6))
@@ -90,9 +95,9 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     return new
 
 
-def vacate(state: Transaction, name: str, file: FileRecord | None) -> Version:
+def vacate(state: Transaction, name: str, file: FileRecord | None, coming: Provenance | None = None) -> Version:
     """No file has the name any more.  Returns the delete marker that a folder with versions gets for it."""
-    marker = versions.mark_deleted(state, name, max(state.wall_ms(), _last_change(state, file) if file else 0))
+    marker = versions.mark_deleted(state, name, max(state.wall_ms(), _last_change(state, file) if file else 0), coming)
     feed.note(state, name, ChangeKind.DELETED, marker.version_id)
     due.changed(state, name, None)
     settings.name_left(state, name)

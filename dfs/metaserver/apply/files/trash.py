@@ -6,7 +6,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime, filled
-from dfs.metaserver.apply.files import names, past, versions
+from dfs.metaserver.apply.files import locks, names, past, provenance, versions
 from dfs.metaserver.apply.files.uploads import RECOVERED, check_version, end_upload, named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import describe
@@ -56,9 +56,15 @@ def mark_deleted(state: Transaction, command: MarkDeleted) -> Version:
     check_name(name)
     if not versions.mode(state, name):
         raise BadRequest(f"{quoted(name)} has no versions", hint="enable versioning for its top folder first")
+    if coming := command.provenance:
+        provenance.check(state, coming)
+        locks.check_null_version(state, name, coming)
+        if not command.file_id and state.name(name) is not None:
+            raise FileExists(f"{quoted(name)} was created by somebody else meanwhile")
+        coming = provenance.believed(state, coming)
     if command.file_id or state.name(name) is not None:
-        return names.unlink(state, *named_file(state, name, command.file_id))
-    return names.vacate(state, name, None)
+        return names.unlink(state, *named_file(state, name, command.file_id), coming)
+    return names.vacate(state, name, None, coming)
 
 
 def erase_version(state: Transaction, command: EraseVersion) -> Version:

@@ -15,39 +15,45 @@ from dfs.metaserver.tables.schema import NULL_VERSIONS, VERSIONS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import Versioning, top_folder
 from dfs.protocol.messages.history import Version
+from dfs.protocol.values import Provenance
 
 
-def mode(state: Transaction, name: str) -> Versioning:
+def mode(state: Transaction, name: str, coming: Provenance | None = None) -> Versioning:
+    """:param coming: of the next version.  One that is imported is stored in the mode in which it was written."""
     versioning = state.folder(name).settings.versioning
-    return Versioning.OFF if versioning and name == top_folder(name) else versioning
+    if not versioning or name == top_folder(name):
+        return Versioning.OFF
+    if coming is not None and coming.import_id:
+        return Versioning.SUSPENDED if coming.is_null else Versioning.ENABLED
+    return versioning
 
 
-def outlives(state: Transaction, file: FileRecord) -> bool:
+def outlives(state: Transaction, file: FileRecord, coming: Provenance | None = None) -> bool:
     """Whether the present file stays as a version when it loses its name."""
-    return bool(file.past.version_id) or mode(state, file.name) is Versioning.ENABLED
+    return bool(file.past.version_id) or mode(state, file.name, coming) is Versioning.ENABLED
 
 
-def _next_id(state: Transaction, name: str) -> int:
+def _next_id(state: Transaction, name: str, coming: Provenance | None) -> int:
     """While versioning is suspended, what comes next replaces the null version."""
-    versioning = mode(state, name)
+    versioning = mode(state, name, coming)
     if versioning is Versioning.SUSPENDED and state.has(NULL_VERSIONS, name):
         drop(state, name, 0)
     return state.stamp() if versioning is Versioning.ENABLED else 0
 
 
-def begin(state: Transaction, file: FileRecord) -> FileRecord:
+def begin(state: Transaction, file: FileRecord, coming: Provenance | None) -> FileRecord:
     """The file that gets its name now, with its stamp and its version id."""
-    version_id = _next_id(state, file.name)
+    version_id = _next_id(state, file.name, coming)
     history = evolve(file.past, version_id=version_id) if version_id else file.history
     return evolve(file, since=state.stamp(), history=history)
 
 
-def mark_deleted(state: Transaction, name: str, wall_ms: int) -> Version:
+def mark_deleted(state: Transaction, name: str, wall_ms: int, coming: Provenance | None) -> Version:
     """Add a delete marker, if the name has versions."""
-    row = VersionRecord(_next_id(state, name), 0, wall_ms)
+    row = VersionRecord(_next_id(state, name, coming), 0, coming.time_ms if coming else wall_ms, coming)
     if mode(state, name):
         past.put_version(state, name, state.stamp(), row, 1)
-    return Version(name, row.version_id, True, wall_ms, None)
+    return Version(name, row.version_id, True, row.changed_ms, None, 0, coming)
 
 
 def find(state: Transaction, name: str, version_id: int) -> Version:
