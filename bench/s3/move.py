@@ -1,62 +1,24 @@
-"""Move a MinIO server into `dfs serve`: `dfs sync s3:// dfs:` beside rclone, on objects with odd names and tags."""
+"""Move a MinIO server into `dfs serve`: `dfs import` beside rclone, which copies only the current versions."""
 
 from __future__ import annotations
 
 import argparse
-import hashlib
 import os
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from random import Random
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from statistics import median
 from typing import Any
-from urllib.parse import quote, urlencode
 
 from bench.local import DFS, children_cpu, warm
-from bench.s3.sides import BUCKET, Dfs, Minio, Side
+from bench.s3.sides import Dfs, Minio, Side
 from dfs.gateway.test.clients import boto_client
+from dfs.sync.importing.test import estate
+from dfs.sync.test.test_s3 import put_in_parts
 
-ODD = ["plain", "a b", "a+b", "100%", "%2F", "é", "e\u0301", "日本語", "😀", "q?x=1&y", "#h", "\"q'", "<&>", "*[x]"]
-ODD += ["tab\t", "nl\nx", ".dot", "-dash", "~", "a;b,c", "trail ", "$(x)"]
-SIZES = (0, 100, 4000, 4000, 20_000, 60_000, 200_000)
 PART = 16 << 20
-
-
-def fill(s3: Any, objects: int, mib: int) -> None:
-    def put(number: int) -> None:
-        draw = Random(number)
-        key = f"{draw.choice(ODD)}d{number % 40}/{draw.choice(ODD)}s/{number}{draw.choice(ODD)}"
-        s3.put_object(
-            Bucket=BUCKET, Key=key, Body=draw.randbytes(draw.choice(SIZES)), ContentType=f"text/x-{number % 7}",
-            CacheControl=f"max-age={number}", Metadata={"n": str(number), "who": "a b=c"},
-            Tagging=urlencode({"n": number, "k y": "v+/="}, quote_via=quote),
-        )  # fmt: skip
-
-    def put_part(number: int) -> dict[str, Any]:
-        answer = s3.upload_part(**at, PartNumber=number, Body=number.to_bytes(4) + block)
-        return {"PartNumber": number, "ETag": answer["ETag"]}
-
-    at, block = {"Bucket": BUCKET, "Key": "5 large"}, os.urandom(PART - 4)
-    with ThreadPoolExecutor(8) as pool:
-        list(pool.map(put, range(objects)))
-        at["UploadId"] = s3.create_multipart_upload(**at, Metadata={"large": "1"}, Tagging="large=1")["UploadId"]
-        parts = list(pool.map(put_part, range(1, max(1, (mib << 20) // PART) + 1)))
-    s3.complete_multipart_upload(**at, MultipartUpload={"Parts": parts})
-
-
-def keys_of(s3: Any, bucket: str) -> list[str]:
-    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
-    return [each["Key"] for page in pages for each in page.get("Contents", ())]
-
-
-def described(s3: Any, key: str) -> object:
-    """All that an S3 client sees of an object."""
-    got, digest = s3.get_object(Bucket=BUCKET, Key=key), hashlib.sha256()
-    for piece in got["Body"].iter_chunks(1 << 20):
-        digest.update(piece)
-    tags = {tag["Key"]: tag["Value"] for tag in s3.get_object_tagging(Bucket=BUCKET, Key=key)["TagSet"]}
-    return digest.digest(), tags, [got.get(field) for field in ("ETag", "ContentType", "CacheControl", "Metadata")]
+RCLONE = ["-q", "copy", "--metadata", "--transfers=16", "--checkers=16", "--fast-list", "--retries=1", "old:", "new:"]
 
 
 def timed(title: str, command: list[str], environment: dict[str, str], sides: tuple[Side, ...]) -> float:
@@ -81,41 +43,66 @@ def rclone_environment(**remotes: Side) -> dict[str, str]:
     return found
 
 
+@contextmanager
+def running(side: Side) -> Iterator[Any]:
+    """Gives an S3 client."""
+    try:
+        side.start(is_new=True)
+        side.wait_for("GET", "")
+        yield boto_client(side.url, side.keys)
+    finally:
+        side.end()
+
+
+def import_command(old: Minio, new: Dfs) -> tuple[list[str], dict[str, str]]:
+    return [*DFS, "import", old.url, "--dir", new.disks[0][0]], new.environment | old.aws_environment()
+
+
+def one_round(old: Minio, rclone: str) -> float:
+    """The rate of the import divided by that of rclone.  Each fills a new cluster."""
+    with running(new := Dfs([4])):
+        seconds = timed("dfs import", *import_command(old, new), (old, new))
+    with running(new := Dfs([4])):
+        return timed("rclone", [rclone, *RCLONE], rclone_environment(old=old, new=new), (old, new)) / seconds
+
+
+def verify(old: Minio, theirs: Any, objects: int) -> None:
+    """Kill an import, write more, import again, and compare all that S3 clients see."""
+    with running(new := Dfs([4])) as ours:
+        command, environment = import_command(old, new)
+        with subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL) as process:
+            while process.poll() is None:
+                with suppress(ours.exceptions.NoSuchBucket):
+                    if ours.list_objects_v2(Bucket="versioned")["KeyCount"] >= min(1000, objects // 10):
+                        process.kill()
+        assert process.returncode == -9, "the import ended before it was killed"
+        estate.change(theirs, range(objects // 10))
+        estate.fill(theirs, range(objects, objects + objects // 10))
+        subprocess.run(command, env=environment, check=True)
+        versions, rights = estate.seen(ours), estate.rights(ours)
+        assert versions == estate.seen(theirs), "the versions differ"
+        assert rights == estate.rights(theirs), "the rights differ"
+        print(f"{len(versions)} versions and the rights of {len(rights)} keys are equal")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser("python -m bench.s3.move", description=__doc__)
     parser.add_argument("--minio", metavar="PATH", required=True, help="the MinIO server")
-    parser.add_argument("--rclone", metavar="PATH", help="without it only dfs sync runs")
+    parser.add_argument("--rclone", metavar="PATH", help="without it nothing is timed")
+    parser.add_argument("--rounds", type=int, default=3, help="of the timing")
     parser.add_argument("--objects", type=int, default=10_000, help="how many small objects")
-    parser.add_argument("--mib", type=int, default=2048, help="the size of the one large object")
-    parser.add_argument("--data", metavar="DIR", help="keep MinIO's data here, and fill it only if it is empty")
-    parser.add_argument("--verify", action="store_true", help="read every object on both sides afterwards")
+    parser.add_argument("--mib", type=int, default=512, help="the size of the one large object")
+    parser.add_argument("--verify", action="store_true", help=verify.__doc__)
     options = parser.parse_args()
-    with ExitStack() as stack:
-        old, new = Minio([1], options.minio), Dfs([3])
-        old.disks = [[options.data]] if options.data else old.disks
-        for side in (old, new):
-            stack.callback(side.end)
-            side.start(is_new=True)
-            side.wait_for("GET", "")
-        theirs, ours = (boto_client(side.url, side.keys) for side in (old, new))
-        if not theirs.list_buckets()["Buckets"]:
-            theirs.create_bucket(Bucket=BUCKET)
-            fill(theirs, options.objects, options.mib)
-        sync = [*DFS, "sync", "s3://", "dfs:", "--dir", new.disks[0][0]]
-        seconds = timed("dfs sync", sync, new.environment | old.aws_environment(), (old, new))
-        keys = keys_of(theirs, BUCKET)
-        assert keys_of(ours, BUCKET) == keys, "the names differ"
+    with running(old := Minio([1], options.minio)) as theirs:
+        estate.set_up(old.url, old.keys)
+        estate.fill(theirs, range(options.objects))
+        put_in_parts(theirs, "plain", "large", *[os.urandom(PART)] * max(1, (options.mib << 20) // PART))
         if options.rclone:
-            flags = ["-q", "copy", "--metadata", "--transfers=16", "--checkers=16", "--fast-list", "--retries=1"]
-            copy = [options.rclone, *flags, f"old:{BUCKET}", "new:rclone"]
-            ratio = timed("rclone", copy, rclone_environment(old=old, new=new), (old, new)) / seconds
-            stored = len(keys_of(ours, "rclone"))
-            print(f"dfs sync has {ratio:.2f} of rclone's rate; rclone stored {stored} of {len(keys)} objects")
+            ratio = median(one_round(old, options.rclone) for _ in range(options.rounds))
+            print(f"dfs import has {ratio:.2f} of rclone's rate")
         if options.verify:
-            with ThreadPoolExecutor(4) as pool:
-                same = sum(pool.map(lambda key: described(theirs, key) == described(ours, key), keys))
-            print(f"{same} of {len(keys)} objects match")
-            assert same == len(keys)
+            verify(old, theirs, options.objects)
 
 
 if __name__ == "__main__":

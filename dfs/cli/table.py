@@ -32,6 +32,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("tail", "files.ends:TAIL", "Print the last lines of files, or follow a file as it grows."),
         Row("watch", "files.watch:WATCH", "Print the changes of a folder as they happen, or post them to a webhook."),
         Row("sync", "sync:SYNC", "Give a folder the contents of another, copying only what differs."),
+        Row("import", "importing:IMPORT", "Move in from MinIO or S3, with versions, settings and users."),
         Row("mount", "files.mount:MOUNT", "Mount the cluster as a folder of this machine."),
         Row("rename", "files.namespace:RENAME", "Rename or move files.", "mv"),
         Row(

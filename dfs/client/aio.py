@@ -205,6 +205,7 @@ class AsyncioClient:
     explain = _call(api.Client.explain)
     status = _call(api.Client.status)
     sync = _call(api.Client.sync)
+    import_from = _call(api.Client.import_from)
     check = _call(api.Client.check)
     cluster_time_ms = _call(api.Client.cluster_time_ms)
     close = _call(api.Client.close)

@@ -58,7 +58,7 @@ from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
 from dfs.client.recipes import RecipeQueue
 from dfs.client.remote_file import RemoteFile
-from dfs.client.results import DownloadResult, Mismatch, SyncResult, UploadResult
+from dfs.client.results import DownloadResult, ImportResult, Mismatch, SyncResult, UploadResult
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import open_small
 from dfs.client.trees import Trees
@@ -96,7 +96,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.security.logins import Login, key_number
-from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Role, When
+from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
@@ -255,6 +255,7 @@ class Client:
         append: bool = False,
         properties: GivenProperties = None,
         lock: Lock | None = None,
+        provenance: Provenance | None = None,
     ) -> UploadResult:
         """Store ``source`` under ``name``; when it returns the file is durable and visible.
 
@@ -272,6 +273,7 @@ class Client:
         :param properties: the file's time, mode, content type and so on.  None takes the time and mode of a path.
             A function is called after the last byte, so it can give checksums; if it raises, no file appears.
         :param lock: the version is locked from the moment it appears.  Its folder must allow locks.
+        :param provenance: for admins, the time that the file had at another service.
         :raises FileExists: a file of this name is there.
         :raises PreconditionFailed: the name has another version than ``if_version``.
         :raises LocalFileError: the source cannot be read, or changed while it was.
@@ -287,8 +289,8 @@ class Client:
         copies, spec = await self._context.policies.copies(name, replication)
         options = UploadOptions(name, chunk_size, copies, parallel, resume, replaces, spec=spec)
         options = options.with_properties(properties)
-        if lock is not None:  # it is not resumed, because a former upload may have had no lock
-            options = evolve(options, spec=evolve(spec or FileSpec(), lock=lock), resume=False)
+        if lock or provenance:  # it is not resumed, because a former upload may have had neither
+            options = evolve(options, spec=evolve(spec or FileSpec(), lock=lock, provenance=provenance), resume=False)
         if not append:
             return await upload_any(self._requests, source, options, progress)
         result = await upload_any(self._requests, source, evolve(options, unshare=self.multipart.unshare), progress)
@@ -608,6 +610,37 @@ class Client:
         )  # fmt: skip
         recorder = calls.Recorder(told, found, progress)
         return await calls.sync(self, self._context, (source, target), delete, dry_run, exclude, transfer, recorder)
+
+    async def import_from(
+        self,
+        url: str,
+        *,
+        buckets: Iterable[str] = (),
+        dry_run: bool = False,
+        delete: bool = False,
+        force: bool = False,
+        checksum: bool = False,
+        parallel: int | None = None,
+        profile: str | None = None,
+        ignore_etags: bool = False,
+        told: OnFileDone | None = None,
+        found: Callable[[Mismatch], None] | None = None,
+        progress: Observer | None = None,
+    ) -> ImportResult:
+        """Bring buckets, versions, settings and users from MinIO or another S3 service.  The options are the flags of
+        `dfs import`, and the functions are as for :meth:`sync`.
+
+        :raises Incomplete: something failed, or the comparison at the end found differences.
+        """
+        from dfs.sync import calls
+
+        transfer = calls.transfer_options(
+            self._context, parallel, checksum=checksum, profile=profile, ignore_etags=ignore_etags
+        )
+        recorder = calls.ImportRecorder(told, found, progress)
+        return await calls.import_from(
+            self, self._context, url, buckets, recorder, dry_run=dry_run, delete=delete, force=force, transfer=transfer
+        )
 
     # ---- looking after it ------------------------------------------------------------------
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
@@ -28,6 +28,20 @@ async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any
         if isinstance(first, Failure) and first.value is not None:
             raise first.value from None
         raise
+
+
+async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Awaitable[None]], at_once: int) -> None:
+    """Work on so many items at once.  None of them may be None.  It fails as :func:`gather` does."""
+    feeding = Lock()
+
+    async def take() -> T | None:
+        return await anext(items, None)
+
+    async def worker() -> None:
+        while (item := await locked(feeding, take)) is not None:
+            await work(item)
+
+    await gather(reactor, (worker() for _ in range(at_once)))
 
 
 async def cancel_all(reactor: Any, works: Iterable[Deferred[Any]]) -> None:

@@ -1,4 +1,4 @@
-"""What an upload, a download, a sync and a mirror return."""
+"""What an upload, a download, a sync, an import and a mirror return."""
 
 from __future__ import annotations
 
@@ -60,6 +60,29 @@ class SyncResult:
     deleted: int = 0
     differing: int = 0
     warnings: tuple[str, ...] = ()
+
+
+@frozen
+class ImportResult:
+    """So many versions with so many ``bytes`` were ``copied``, ``updated`` in their tags or locks, and ``deleted``.
+
+    :ivar same: how many versions the comparison at the end found on both sides.
+    :ivar differing: how many names it found to differ.  In a dry run, those are still to be imported.
+    :ivar expired: how many versions are not here because a lifecycle rule deletes them.
+    :ivar own: how many names only dfs has.
+    :ivar left_out: a sentence for each setting or right that dfs cannot express.
+    """
+
+    buckets: int = 0
+    copied: int = 0
+    bytes: int = 0
+    updated: int = 0
+    deleted: int = 0
+    same: int = 0
+    differing: int = 0
+    expired: int = 0
+    own: int = 0
+    left_out: tuple[str, ...] = ()
 
 
 @frozen

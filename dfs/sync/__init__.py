@@ -17,5 +17,7 @@ bucket_settings
           what a bucket has beside its objects
 objects   an object's headers as a file's properties, and back
 mirror/   keeps a top folder current in another place
-calls     ``fs.sync`` and the calls of ``fs.mirrors`` that copy
+importing/
+          brings versions, settings and users from another S3 service
+calls     ``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy
 """

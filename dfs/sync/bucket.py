@@ -9,13 +9,13 @@ from __future__ import annotations
 import hashlib
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from operator import itemgetter
 from typing import Any, TypeVar
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, quote, urlencode
 
 import boto3
 from attrs import frozen
@@ -38,6 +38,8 @@ RESUMES = 3
 MOST_FAILURES = 32
 """If the service fails on so many requests in a row, it is taken to be down or full."""
 
+CHECKSUM_HEADER = "x-amz-checksum-"
+
 KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
 ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
 BROKEN = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
@@ -56,11 +58,26 @@ class Refused(BadRequest):
     """The service refused one request.  Others may succeed."""
 
 
+class Replaced(Refused):
+    """The object is no longer the one that was listed."""
+
+
 class ServiceFailed(DFSError):
     """The service failed on one request, however often it was repeated."""
 
     exit_code = 5
 
+
+class Unsupported(ServiceFailed):
+    """The service does not have this operation."""
+
+
+class NotAllowed(Refused):
+    """Some services say so instead."""
+
+
+UNSUPPORTED = (Unsupported, NotAllowed)
+BY_CODE = {"NotImplemented": Unsupported, "MethodNotAllowed": NotAllowed, "PreconditionFailed": Replaced}
 
 UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
 """What comes of a question that the keys may not ask, or that the service does not know."""
@@ -70,13 +87,15 @@ class Service:
     """One S3 endpoint.  Creating it blocks, and raises CommandFailed.
 
     :param patience: seconds without an answer after which a request is repeated.
+    :ivar now_ms: the time of its last answer, by its own clock.
     """
 
     def __init__(
         self, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
     ) -> None:
         self._threads = threads
-        self._failures = 0
+        self._failures = self.now_ms = 0
+        self.is_minio = False
         self._buckets: dict[str, int | None] | None = None
         self._asking = Lock()
         config = Config(
@@ -95,10 +114,22 @@ class Service:
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
         if credentials is None:
             raise CommandFailed("no S3 credentials were found", KEYS, 7)
+        self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url: str = self.client.meta.endpoint_url
         for operation in ("PutObject", "CreateMultipartUpload"):
             self.client.meta.events.register(f"provide-client-params.s3.{operation}", _keep_headers)
             self.client.meta.events.register(f"before-call.s3.{operation}", _send_headers)
+        self.client.meta.events.register("provide-client-params.s3.GetObject", _keep_resource)
+        self.client.meta.events.register("before-call.s3.GetObject", _ask_for_resource)
+        self.client.meta.events.register("after-call.s3", self._note_time)
+
+    def _note_time(self, http_response: Any, **_: Any) -> None:
+        with suppress(ValueError, OverflowError):  # without a time, nothing counts as old
+            self.now_ms = int(parsedate_to_datetime(http_response.headers.get("date", "")).timestamp()) * 1000
+
+    def ask_for_checksums(self) -> None:
+        """From now on, downloads have the checksum that their object was stored with."""
+        self.client.meta.events.register("before-call.s3.GetObject", _ask_for_checksum)
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function that uses ``client`` on a thread.  Raises DFSError."""
@@ -106,7 +137,7 @@ class Service:
             with self._translated():
                 result: T = await self._threads.run(function, *arguments)
         except ServiceFailed as error:
-            self._failures += 1
+            self._failures += not isinstance(error, Unsupported)
             if self._failures < MOST_FAILURES:
                 raise
             message = f"{MOST_FAILURES} requests in a row failed; {error.message}"
@@ -118,12 +149,35 @@ class Service:
         """Make one request.  Raises DFSError."""
         return await self.run(lambda: getattr(self.client, operation)(**parameters))
 
+    async def document(self, bucket: str, query: Mapping[str, str], most: int, path: str = "") -> bytes:
+        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``most`` bytes.
+
+        It is sent as a GetObject with another URL, because boto3 parses the answer of every other operation."""
+        resource = path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote)
+
+        def fetch(tries: int) -> bytes:
+            try:
+                with closing(self.client.get_object(Bucket=bucket, Key="-", Resource=resource)["Body"]) as body:
+                    if len(content := bytes(body.read(most))) == most or body.read(1):
+                        raise Refused(f"{self.url} has sent a document of more than {most >> 20} MiB")
+                    return content
+            except boto.ClientError as error:
+                error.operation_name = f"GET {path or f'/{bucket}?{next(iter(query))}'}"
+                raise
+            except (boto.ResponseStreamingError, boto.IncompleteReadError):
+                if tries == 1:
+                    raise
+            return fetch(tries - 1)
+
+        return await self.run(fetch, RESUMES)
+
     async def host_id(self, bucket: str) -> str:
         """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster.
 
         Call it first: it also learns whether the service is MinIO."""
         answer = await (self.call("list_objects_v2", Bucket=bucket, MaxKeys=1) if bucket else self.call("list_buckets"))
         if answer["ResponseMetadata"]["HTTPHeaders"].get("server", "").startswith("MinIO"):
+            self.is_minio = True
             self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
         return str(answer["ResponseMetadata"].get("HostId", ""))
 
@@ -156,6 +210,7 @@ class Service:
             kinds: dict[int, type[DFSError]] = {401: PermissionDenied, 403: PermissionDenied, 404: FileNotFound}
             kind = kinds.get(status, ServiceFailed if status >= 500 or status == 429 else Refused)
             kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
+            kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
             raise kind(message, HINTS.get(code, "")) from error
         except boto.SSLError as error:
@@ -175,6 +230,22 @@ def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> 
 
 def _send_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
     params["headers"].update(context["dfs_headers"])
+
+
+def _keep_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    context["dfs_resource"] = params.pop("Resource", None)
+
+
+def _ask_for_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    if context["dfs_resource"]:
+        url, query = context["dfs_resource"]
+        params["url"] = f"{url or params['url'].removesuffix('-')}?{query}".removesuffix("?")
+
+
+def _ask_for_checksum(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
+    """As a parameter it would make boto3 compute the checksum, which fails for a download that is continued."""
+    if not context["dfs_resource"]:
+        params["headers"][f"{CHECKSUM_HEADER}mode"] = "ENABLED"
 
 
 def _ask_for_tags(params: dict[str, Any], **_: Any) -> None:
@@ -316,6 +387,14 @@ class Download:
         self._part_ends = self._ends(int(form[1])) if self.is_verified and form and form[1] else []
         self._digests: list[bytes] = []
         self._digest = _md5()
+
+    @property
+    def checksum(self) -> str:
+        """As the property CHECKSUM has it, or ""."""
+        for name, value in self.headers.items():
+            if name.startswith(CHECKSUM_HEADER) and not name.endswith(("-type", "-algorithm")):
+                return f"{name.removeprefix(CHECKSUM_HEADER).upper()}:{value}"
+        return ""
 
     def _ends(self, count: int) -> list[int]:
         """Where each part ends.  None are returned if the service does not tell."""

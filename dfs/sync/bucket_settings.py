@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Any, NamedTuple
 
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
-from dfs.sync.bucket import Bucket
-
-UNSUPPORTED = ("NotImplemented", "MethodNotAllowed")
+from dfs.sync.bucket import UNSUPPORTED, Bucket
 
 
 class BucketSetting(NamedTuple):
@@ -45,15 +43,14 @@ SETTINGS = (
 )
 
 
-async def settings_of(bucket: Bucket) -> AsyncIterator[str]:
+async def settings_of(bucket: Bucket, among: Iterable[BucketSetting] = SETTINGS) -> AsyncIterator[str]:
     """The title of each setting that the bucket has, or that could not be read.  Raises Unavailable."""
-    for setting in SETTINGS:
+    for setting in among:
         try:
             if setting.is_set(await bucket.service.call(setting.operation, Bucket=bucket.name)):
                 yield setting.title
         except Unavailable:
             raise
         except DFSError as error:
-            code = getattr(error.__cause__, "response", {}).get("Error", {}).get("Code")
-            if not isinstance(error, FileNotFound) and code not in UNSUPPORTED:
+            if not isinstance(error, (FileNotFound, *UNSUPPORTED)):
                 yield f"{setting.title} (could not be read)"

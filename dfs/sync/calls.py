@@ -1,4 +1,4 @@
-"""``fs.sync`` and the calls of ``fs.mirrors`` that copy.  dfs.client has their signatures and docstrings.
+"""``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy.  dfs.client has their docstrings.
 
 A program gets only DFSErrors.  It is not told of each failure unless it asks, so a call that had one raises Incomplete.
 """
@@ -12,6 +12,7 @@ from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
+from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client import logins
@@ -22,11 +23,13 @@ from dfs.client.health.words import count
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.names import check_parallel
 from dfs.client.progress import Observer, Progress
-from dfs.client.results import CheckResult, Mismatch, RoundResult, SyncResult
+from dfs.client.results import CheckResult, ImportResult, Mismatch, RoundResult, SyncResult
 from dfs.client.walk import Skipped
 from dfs.protocol.security.logins import Login
 from dfs.runtime.errors import CommandFailed, UsageError
 from dfs.sync import sides
+from dfs.sync.importing.options import ImportObserver, ImportOptions
+from dfs.sync.importing.run import run_import
 from dfs.sync.mirror.check import check
 from dfs.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
 from dfs.sync.mirror.run import Runner
@@ -103,6 +106,19 @@ class MirrorRecorder(Recorder):
         self.warn(error.message, hint)
 
 
+class ImportRecorder(Recorder, ImportObserver):
+    def __init__(self, *functions: Any) -> None:
+        super().__init__(*functions)
+        self.updates = 0
+        self.omissions: list[str] = []
+
+    def left_out(self, sentence: str) -> None:
+        self.omissions.append(sentence)
+
+    def updated(self, name: str) -> None:
+        self.updates += 1
+
+
 @contextmanager
 def _as_dfs_errors() -> Iterator[None]:
     try:
@@ -130,6 +146,22 @@ async def sync(
         options = SyncOptions(source, target, delete, dry_run, patterns, when is not None, is_partial, transfer)
         await sides.sync(client, options, context.runtime, recorder)
     return recorder.result()
+
+
+async def import_from(
+    client: Client, context: Context, url: str, buckets: Iterable[str], recorder: ImportRecorder, **more: Any
+) -> ImportResult:
+    with _as_dfs_errors():
+        options = ImportOptions(url, (buckets,) if isinstance(buckets, str) else tuple(buckets), **more)
+        compared = await run_import(client, options, context.runtime, recorder)
+    done = recorder.result()
+    if compared.differing and not options.dry_run:
+        hint = "; ".join(done.warnings) or "if the source is in use, stop its writers and import again"
+        raise Incomplete(f"the source and dfs differ in {count(compared.differing, 'name')}", hint)
+    return evolve(
+        compared, copied=done.files, bytes=done.bytes, updated=recorder.updates, deleted=done.deleted,
+        left_out=tuple(recorder.omissions),
+    )  # fmt: skip
 
 
 def _connect(context: Context, login: Login | str | None) -> Connect:

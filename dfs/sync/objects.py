@@ -134,9 +134,14 @@ def to_headers(info: FileInfo) -> dict[str, str]:
     return {**headers, EXTRA: urlencode(extra)}
 
 
-def to_properties(headers: Mapping[str, str], tags: Sequence[tuple[str, str]], listed: Entry) -> Properties:
-    """The properties of an object.  Raises BadRequest if the cluster cannot keep them."""
-    extra = dict(parse_qsl(headers.get(EXTRA, ""), keep_blank_values=True))
+def to_properties(
+    headers: Mapping[str, str], tags: Sequence[tuple[str, str]], listed: Entry, is_verbatim: bool = False
+) -> Properties:
+    """The properties of an object.  Raises BadRequest if the cluster cannot keep them.
+
+    :param is_verbatim: EXTRA stays metadata like any other, so that a moved backup is still that backup.
+    """
+    extra = {} if is_verbatim else dict(parse_qsl(headers.get(EXTRA, ""), keep_blank_values=True))
     dropped = (EXTRA, META + S3_TIME) if extra else ()
     try:
         properties = metadata.from_headers({name: value for name, value in headers.items() if name not in dropped})

@@ -10,13 +10,13 @@ from typing import Any
 from attrs import define, field, frozen
 
 from dfs.client.api import Client
-from dfs.client.concurrency import gather, locked, pause
+from dfs.client.concurrency import for_each, locked, pause
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.locks import Lock, Semaphore
+from dfs.runtime.locks import Semaphore
 from dfs.sync.compare import Change, Entry
 from dfs.sync.options import TransferOptions
 
@@ -88,24 +88,20 @@ class FlatRoute(Route):
         """Copy one file; its size."""
 
     async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
-        reactor, feeding = self.runtime.reactor, Lock()
+        reactor = self.runtime.reactor
         meter, large = Meter(reactor.seconds, None, progress), Semaphore(self.options.at_once)
 
-        async def take() -> Change | None:
-            return await anext(changes, None)
+        async def work(change: Change) -> None:
+            size, error, copy = 0, None, partial(self._copy, change, meter.advance)
+            try:
+                size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
+            except (Unavailable, ClusterFull):
+                raise
+            except DFSError as failure:
+                error = failure
+            told(Ended(self.prefix + change.path, "", size, False, error))
 
-        async def work() -> None:
-            while (change := await locked(feeding, take)) is not None:
-                size, error, copy = 0, None, partial(self._copy, change, meter.advance)
-                try:
-                    size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
-                except (Unavailable, ClusterFull):
-                    raise
-                except DFSError as failure:
-                    error = failure
-                told(Ended(self.prefix + change.path, "", size, False, error))
-
-        await gather(reactor, (work() for _ in range(self._small_at_once())))
+        await for_each(reactor, changes, work, self._small_at_once())
 
     def _small_at_once(self) -> int:
         """How many files of up to SMALL bytes are in flight."""

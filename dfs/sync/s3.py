@@ -13,13 +13,15 @@ from attrs import Factory, frozen
 from dfs.client.concurrency import ByteSemaphore, gather
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.remote_file import RemoteFile
+from dfs.client.results import UploadResult
 from dfs.client.s3_metadata import properties_of
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
 from dfs.client.upload.sources import from_iterator
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import Properties
+from dfs.protocol.values import ANYTHING, Lock, Properties, Provenance
 from dfs.sync import objects
-from dfs.sync.bucket import Bucket, Download, Refused, ServiceFailed
+from dfs.sync.bucket import Bucket, Download, Refused, Replaced, ServiceFailed
 from dfs.sync.compare import Change, Entry
 from dfs.sync.route import PIECE, FlatRoute
 
@@ -42,7 +44,7 @@ def part_size(size: int) -> int:
 
 @frozen
 class BucketRoute(FlatRoute):
-    """:ivar counts: how many objects were ``unverified``."""
+    """:ivar counts: how many objects were ``unverified``, and how many ``undated`` by older servers."""
 
     bucket: Bucket
     counts: Counter[str] = Factory(Counter)
@@ -65,21 +67,25 @@ class BucketRoute(FlatRoute):
             return False
 
     async def _has_same_content(self, path: str, info: FileInfo, listed: Entry) -> bool:
-        async with self._download(path, listed) as download, await self.client.open(info.name) as file:
+        async with self.download(path, listed) as download, await self.client.open(info.name) as file:
             properties = objects.to_properties(download.headers, download.tags, listed)
-            if objects.essence(properties) != objects.essence(properties_of(file.info)) or download.size != file.size:
+            is_alike = objects.essence(properties) == objects.essence(properties_of(file.info))
+            return is_alike and await self.has_same_bytes(download, file)
+
+    async def has_same_bytes(self, download: Download, file: RemoteFile) -> bool:
+        if download.size != file.size:
+            return False
+        for _ in range(0, file.size, PIECE):
+            if await self.bucket.service.run(download.read, PIECE) != await file.read(PIECE):
                 return False
-            for _ in range(0, file.size, PIECE):
-                if await self.bucket.service.run(download.read, PIECE) != await file.read(PIECE):
-                    return False
-            return True
+        return True
 
     def _begin(self, path: str, listed: Entry) -> Download:
         """Blocks."""
         return Download(self.bucket, path, not self.options.ignore_etags, listed.version)
 
     @asynccontextmanager
-    async def _download(self, path: str, listed: Entry) -> AsyncIterator[Download]:
+    async def download(self, path: str, listed: Entry) -> AsyncIterator[Download]:
         download = await self.bucket.service.run(self._begin, path, listed)
         try:
             yield download
@@ -88,19 +94,51 @@ class BucketRoute(FlatRoute):
 
 
 @frozen
+class Arrival:
+    """How an object is to be stored.  ``replaces`` is the file that must have its name until then."""
+
+    properties: Properties
+    provenance: Provenance | None = None
+    lock: Lock | None = None
+    replaces: int = ANYTHING
+
+
+@frozen
 class FromBucket(BucketRoute):
-    """Copies objects into the cluster.  A file gets its name only after its bytes matched the ETag."""
+    """Copies objects into the cluster.  A file gets its name only after its bytes matched the ETag.
+
+    :ivar keeps_times: the files get the Last-Modified of their objects, which needs an admin.
+    """
+
+    keeps_times: bool = False
 
     async def remove(self, change: Change) -> bool:
         return await self.remove_stored(change)
 
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        listed = change.entry
+
+        def arrival(provenance: Provenance | None, download: Download) -> Arrival:
+            return Arrival(objects.to_properties(download.headers, download.tags, listed), provenance)
+
+        if self.keeps_times and not self.counts["undated"]:
+            try:
+                dated = partial(arrival, Provenance(max(1, listed.modified_ns // 10**6)))
+                return (await self.store(change.path, listed, advance, dated)).size
+            except UnknownRequest:  # the servers are older
+                self.counts["undated"] += 1
+        return (await self.store(change.path, listed, advance, partial(arrival, None))).size
+
+    async def store(
+        self, path: str, listed: Entry, advance: Callable[[int], None], arrival: Callable[[Download], Arrival]
+    ) -> UploadResult:
+        """Copy one object."""
         run = self.bucket.service.run
-        if change.entry.size <= PIECE:
-            download, content = await run(self._fetch, change.path, change.entry)
-            await self._store(change, download, content)
+        if listed.size <= PIECE:
+            download, content = await run(self._fetch, path, listed)
+            result = await self._upload(path, listed, download, content, arrival(download))
             advance(download.size)
-            return download.size
+            return result
 
         async def pieces() -> AsyncIterator[bytes]:
             while download.done < download.size:
@@ -108,35 +146,36 @@ class FromBucket(BucketRoute):
                 advance(len(piece))
                 yield piece
 
-        async with self._download(change.path, change.entry) as download:
-            await self._store(change, download, pieces())
-        return download.size
+        async with self.download(path, listed) as download:
+            return await self._upload(path, listed, download, pieces(), arrival(download))
 
     def _fetch(self, path: str, listed: Entry) -> tuple[Download, bytes]:
         """A small object, by one call on a thread.  Blocks."""
         download = self._begin(path, listed)
         try:
             if download.size > PIECE:
-                raise Refused("it was replaced during the run", "run the same command again")
+                raise Replaced("it was replaced during the run", "run the same command again")
             return download, download.read(PIECE)
         finally:
             download.close()
 
-    async def _store(self, change: Change, download: Download, content: bytes | AsyncIterator[bytes]) -> None:
-        properties = objects.to_properties(download.headers, download.tags, change.entry)
+    async def _upload(
+        self, path: str, listed: Entry, download: Download, content: bytes | AsyncIterator[bytes], arrival: Arrival
+    ) -> UploadResult:
         identity = "" if self.bucket.prefix else await self.bucket.service.identity(self.bucket.name)
 
         def final() -> Properties:
-            return objects.with_receipt(properties, change.entry, download.etag, identity)
+            return objects.with_receipt(arrival.properties, listed, download.etag, identity)
 
         chosen, source = self.options.chunk_size, None
         if download.size >= LARGE_FILE and not isinstance(content, bytes):
             source = from_iterator(content, chosen or LARGE_CHUNK_SIZE)  # a coded folder makes them larger still
-        await self.client.upload(
-            source or content, self.prefix + change.path, replace=True, properties=final,
-            replication=self.options.replication, chunk_size=chosen,
+        result = await self.client.upload(
+            source or content, self.prefix + path, if_version=arrival.replaces, properties=final,
+            replication=self.options.replication, chunk_size=chosen, lock=arrival.lock, provenance=arrival.provenance,
         )  # fmt: skip
         self.counts["unverified"] += not download.is_verified
+        return result
 
 
 @frozen

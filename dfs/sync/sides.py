@@ -54,6 +54,12 @@ async def sync(client: Client, options: SyncOptions, runtime: Runtime, observer:
     return ""
 
 
+async def is_admin(client: Client) -> bool:
+    with suppress(UnknownRequest):  # such servers have no users
+        return (await client.users.whoami()).user.admin
+    return False
+
+
 @asynccontextmanager
 async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncIterator[Service]:
     """The S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
@@ -61,7 +67,7 @@ async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncItera
         from dfs.sync.bucket import Service
     except ModuleNotFoundError as error:
         hint = "install dfs with its extra [s3], or run `pip install 'boto3>=1.36'` where dfs is installed"
-        raise CommandFailed(f"{S3} needs the Python package boto3: {error}", hint) from error
+        raise CommandFailed(f"S3 needs the Python package boto3: {error}", hint) from error
     size = 2 * options.at_once
     threads = PoolThreads(runtime.reactor, size)
     try:
@@ -129,7 +135,10 @@ class _Sides:
             from dfs.sync.bucket import Bucket
             from dfs.sync.s3 import FromBucket, ToBucket
 
-            kind = partial(ToBucket if options.fetches else FromBucket, self.client, options.transfer, self.runtime)
+            shared = self.client, options.transfer, self.runtime
+            kind: Callable[[str, Bucket], BucketRoute] = partial(ToBucket, *shared)
+            if not options.fetches:
+                kind = partial(FromBucket, *shared, keeps_times=await is_admin(self.client))
             name, _, key = options.other.removeprefix(S3).partition("/")
             if await service.host_id(name) == (await self.client.status()).cluster_id.hex()[:16]:
                 self._check_same_cluster(service.url, name and f"{name}/{under(key)}")

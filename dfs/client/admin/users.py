@@ -15,7 +15,6 @@ from attrs import evolve
 from dfs.client.context import Context
 from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFailed
 from dfs.client.iam.policies import action_names, combined, exact_policy
-from dfs.client.iam.public import nearest_public
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
@@ -331,14 +330,6 @@ class Users:
     async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
-
-    async def import_public_policy(self, bucket: str, text: bytes, *, dry_run: bool = False) -> tuple[str, ...]:
-        """Give a bucket the policy that it has elsewhere, as far as that can be enforced and never wider.  Returns a
-        sentence for each thing that is left out."""
-        policy, left_out = nearest_public(text, bucket)
-        if not dry_run:
-            await self.set_public_policy(f"{bucket}/", policy)
-        return left_out
 
     async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
         """For gateways: what :meth:`Login.signing_key` gives the key's owner.

@@ -46,7 +46,8 @@ def _unscheduled(store: IKeyValueStore) -> str:
         file = schema.FILES.get(store, queries.named(store, name) or 0)
         if file is not None and file.aged_from and not expiry.is_marker(file):
             own = [rule for rule in rules if rule.matches(file.size, file.properties)]
-            times += [file.aged_from // 1000 + rule.after_ms for rule in own if rule.after_ms]
+            stored_ms = file.aged_from // 1000 - (file.past.former_age_ms or 0)
+            times += [stored_ms + rule.after_ms for rule in own if rule.after_ms]
         due = schema.DUE_TIMES.get(store, name)
         if times and (due is None or due.due_ms > max(min(times), now_ms) + expiry.rest_ms(rules)):
             return f"{name!r} expires at {min(times)}, and is due at {due}"

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 
-from dfs.client import Client, Lock, Properties, Schedule
+from dfs.client import Client, Lock, Properties, Provenance, Schedule
 from dfs.client.concurrency import pause
 from dfs.client.errors import BadTime, DFSError, FileNotFound, HistoryGone, Locked
 from dfs.protocol.messages import FileInfo, Moment, PastUsage
@@ -78,13 +78,17 @@ class HistoryChanges:
             await files.upload(content, name, append=True)
             return
         lock = Lock(legal_hold=True) if folder == LOCKED and dice.chance(0.3) else None
-        file_id = (await files.upload(content, name, replace=True, lock=lock)).file_id
+        file_id = (await files.upload(content, name, replace=True, lock=lock, provenance=_provenance(dice))).file_id
         self._bytes[file_id] = content
         if lock is not None and (info := await files.stat(name)).file_id == file_id and info.lock:
             self._held.append((name, info.version_id))
 
     async def unlink(self, files: Client, dice: Dice, folder: str) -> None:
-        await files.delete(folder + dice.pick(NAMES))
+        name = folder + dice.pick(NAMES)
+        if folder == LOCKED and (provenance := _provenance(dice)):
+            await files.versions.delete(name, if_version=(await files.stat(name)).file_id, provenance=provenance)
+        else:
+            await files.delete(name)
 
     async def move(self, files: Client, dice: Dice, folder: str) -> None:
         await files.rename(folder + dice.pick(NAMES), dice.pick(FOLDERS) + dice.pick(NAMES), replace=True)
@@ -149,6 +153,11 @@ class HistoryChanges:
                 return
             await pause(files._context.runtime.reactor, 0.5)
         self._violated(f"{folder} still holds {past} after its history was dropped")
+
+
+def _provenance(dice: Dice) -> Provenance | None:
+    """Some versions are imported."""
+    return Provenance(dice.pick([1000, 2000]), 500, import_id=1, is_null=dice.chance(0.3)) if dice.chance(0.2) else None
 
 
 async def _tree(files: Client, folder: str) -> Tree:

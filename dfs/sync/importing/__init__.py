@@ -1,1 +1,17 @@
-"""`dfs import`: brings buckets and users from another S3 service."""
+"""`dfs import`: brings buckets with their versions and settings, and users, from another S3 service.
+
+doc/adr/import.md has the design.  Like a sync, it prints and parses nothing.
+
+options   what is asked for, and what the caller is told
+run       one run: survey, copy, compare
+bucket    those three steps for one bucket
+record    what a folder remembers of its import
+listing   what the source says about versions
+source    the requests for that
+plan      what one name needs, or why it is in conflict
+versions  one pass over the names of a bucket
+settings  versioning, locks, lifecycle, policy, quota, CORS and tags of a bucket
+users     users, keys and policies
+iam_export
+          reads MinIO's export of those
+"""

@@ -1,4 +1,4 @@
-"""The guides on moving in and on backups, typed as they are written, against a real MinIO (`minio` in PATH)."""
+"""`dfs sync`, and the guide on backups as it is written, against a real MinIO (`minio` in PATH)."""
 
 import os
 import re
@@ -20,22 +20,23 @@ NO_MINIO = None if shutil.which("minio") else "MinIO is not installed"
 
 
 class GuideCase(RealClusterCase):
-    def start_minio(self):
-        port, console = free_ports(2, Random())
+    def start_minio(self, host="127.0.0.1", port=0):
+        free, console = free_ports(2, Random())
+        port = port or free
         settings = {
             "MINIO_ROOT_USER": KEYS[0],
             "MINIO_ROOT_PASSWORD": KEYS[1],
             "MINIO_UPDATE": "off",
             "MINIO_BROWSER": "off",
         }
-        server = subprocess.Popen(
-            ["minio", "server", "minio", "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}"],
+        self.minio = server = subprocess.Popen(
+            ["minio", "server", "minio", "--address", f"{host}:{port}", "--console-address", f"127.0.0.1:{console}"],
             env={"PATH": os.environ["PATH"], "HOME": self.folder, **settings}, cwd=self.folder,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )  # fmt: skip
         self.addCleanup(end, server)
         self.assertTrue(any(line.startswith(b"API:") for line in server.stdout), "MinIO did not start")
-        self.url = f"http://127.0.0.1:{port}"
+        self.url = f"http://{host}:{port}"
         return boto_client(self.url, KEYS)
 
     def start_cluster(self):
@@ -47,7 +48,7 @@ class GuideCase(RealClusterCase):
 
     def blocks(self, page):
         text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
-        text = re.sub(r"https?://\w+\.example(:\d+)?", self.url, text)
+        text = re.sub(r"https?://(\w+\.example|localhost)(:\d+)?", self.url, text)
         return re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
 
     def type(self, block):
@@ -85,15 +86,16 @@ class MinioTests(GuideCase):
         rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
         minio.put_bucket_lifecycle_configuration(Bucket="logs", LifecycleConfiguration={"Rules": [rule]})
 
-        copy, settings, switch = self.blocks("from-minio.md")
+        copy = "dfs sync s3:// dfs: --dry-run\ndfs sync s3:// dfs:"
+        switch = "dfs sync s3:// dfs: --delete\ndfs sync s3:// dfs: --delete --checksum --dry-run"
         named = self.type(copy)[1].splitlines()
         self.assertEqual(
             set(named),
             {"dfs: s3://logs has settings that are not copied: versioning and old versions, lifecycle rules"},
         )
-        self.assertIn(named[0], (DOC / "from-minio.md").read_text("utf-8"))
+        self.assertIn(named[0], (DOC / "sync.md").read_text("utf-8"))
         self.assertEqual([each["Name"] for each in ours.list_buckets()["Buckets"]], ["empty", "logs", "photos"])
-        self.assertIn("AWS_SECRET_ACCESS_KEY", self.type(settings)[1])
+        self.assertEqual(*(side.head_object(Bucket="photos", Key="gone")["LastModified"] for side in (ours, minio)))
         minio.delete_object(Bucket="photos", Key="gone")
         minio.put_object_tagging(Bucket="photos", Key="retagged", Tagging={"TagSet": [{"Key": "new", "Value": "1"}]})
         self.assertEqual(re.findall("would .*", self.type(switch)[0]), ["would update photos/retagged"])

@@ -16,7 +16,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
-from dfs.protocol.values import Purpose, Role
+from dfs.protocol.values import Provenance, Purpose, Role
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
 
@@ -72,6 +72,18 @@ class GuardTests(SynchronousTestCase):
 
     def names(self, client, prefix=""):
         return [info.name for info in self.do(client.list(prefix))]
+
+    def test_only_admins_set_times(self):
+        """No rule and no policy allows it, for a file of any size or for a delete marker."""
+        self.do(self.admin.versions.enable("reports"))
+        old = Provenance(1000)
+        for user in self.user("*:all,manage"), self.user(name="bob", policies=["readwrite"]):
+            for content in b"", b"small", LARGE:
+                upload = user.upload(content, "reports/old", chunk_size=1 << 16, provenance=old)
+                self.assertIn("only an admin", self.denied(upload))
+            self.denied(user.versions.delete("reports/old", provenance=old))
+        self.do(self.admin.upload(b"small", "reports/old", provenance=old))
+        self.assertEqual(self.do(self.admin.stat("reports/old")).last_change_ms, 1000)
 
     def read(self, client, name):
         return self.do(self.do(client.open(name)).read())
