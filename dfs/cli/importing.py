@@ -9,9 +9,10 @@ from attrs import asdict, evolve
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.files.tally import DELETED
-from dfs.cli.output import Bar, count
+from dfs.cli.output import Bar
 from dfs.cli.sync import Printer, transfer_options
 from dfs.client.api import Client
+from dfs.client.health.words import count
 from dfs.client.results import ImportResult, Mismatch
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings

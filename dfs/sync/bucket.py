@@ -40,6 +40,9 @@ MOST_FAILURES = 32
 
 CHECKSUM_HEADER = "x-amz-checksum-"
 
+MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"}
+"""Of the buckets of every MinIO.  It shows one behind a proxy that replaces the header Server, as nginx does."""
+
 KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
 ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
 BROKEN = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
@@ -95,7 +98,7 @@ class Service:
     ) -> None:
         self._threads = threads
         self._failures = self.now_ms = 0
-        self.is_minio = False
+        self.is_minio = self.allows_any_origin = False
         self._buckets: dict[str, int | None] | None = None
         self._asking = Lock()
         config = Config(
@@ -181,10 +184,17 @@ class Service:
             self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
         return str(answer["ResponseMetadata"].get("HostId", ""))
 
+    async def probe_cors(self) -> None:
+        """Sets ``allows_any_origin``.  MinIO has one list of origins for all buckets, which S3 does not show."""
+        self.client.meta.events.register("before-call.s3.ListBuckets", _send_origin)
+        answer = await self.call("list_buckets")
+        self.allows_any_origin = "access-control-allow-origin" in answer["ResponseMetadata"]["HTTPHeaders"]
+
     async def buckets(self) -> dict[str, int | None]:
         """The names of all buckets, each with the wall time in ms at which it was made."""
-        pages = self.client.get_paginator("list_buckets").paginate()
-        found = await self.run(lambda: [bucket for page in pages for bucket in page.get("Buckets", ())])
+        pages: list[Any] = await self.run(list, self.client.get_paginator("list_buckets").paginate())
+        self.is_minio |= pages[0].get("Owner") == MINIO_OWNER
+        found = [bucket for page in pages for bucket in page.get("Buckets", ())]
         return {each["Name"]: _time_ms(each, "CreationDate") if "CreationDate" in each else None for each in found}
 
     async def identity(self, bucket: str) -> str:
@@ -251,6 +261,10 @@ def _ask_for_checksum(params: dict[str, Any], context: dict[str, Any], **_: Any)
 def _ask_for_tags(params: dict[str, Any], **_: Any) -> None:
     """MinIO then sends an object's tags along with it, which saves a request for each."""
     params["headers"]["x-amz-tagging-directive"] = "ACCESS"
+
+
+def _send_origin(params: dict[str, Any], **_: Any) -> None:
+    params["headers"]["Origin"] = "http://any.invalid"
 
 
 def _timestamp(text: str) -> datetime:

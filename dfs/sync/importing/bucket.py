@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from contextlib import suppress
+from functools import reduce
+from operator import or_
 from typing import Any
 
 from attrs import evolve
@@ -12,6 +14,7 @@ from attrs import evolve
 from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
 from dfs.client.health.words import count
 from dfs.client.names import is_bucket_name
+from dfs.protocol.messages import Rule
 from dfs.protocol.values import Provenance
 from dfs.runtime.units import format_size
 from dfs.sync.bucket_settings import SETTINGS, settings_of
@@ -57,6 +60,8 @@ class BucketImport:
         self._record = evolve(record, made_ms=made_ms or record.made_ms)
         await self._read_settings()
         self.totals = found = await (await self._pass()).survey()
+        if ImportRecord.of(folder.settings.properties) is None:
+            await self._check_own_settings(folder.settings.public.rules(self._folder))
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
@@ -75,7 +80,7 @@ class BucketImport:
                 await self._client.upload(b"", self._folder, provenance=made)
             self._exists, self._record = True, await self._record.store(self._client, self._folder)
         await self._make_settings(lambda setting: not setting.is_late or setting.name in known)
-        if is_real and self.totals.differing:
+        if is_real and self.totals.has_work:
             await (await self._pass()).copy(advance, self._may_delete)
         await self._make_settings(lambda setting: setting.is_late and setting.name not in known)
         if (unverified := self._route.counts["unverified"]) and not self._options.transfer.checksum:
@@ -86,6 +91,13 @@ class BucketImport:
         """Versioning or locks may have been enabled during a long copy, so the source is asked again."""
         await self._read_modes(lambda sentence: None)
         self.totals = await (await self._pass()).compare()
+
+    def tell_unlisted(self) -> None:
+        if self.totals.unlisted:
+            self._left_out(
+                f"changes to {count(self.totals.unlisted, 'object')} that the source has but no longer lists, such as "
+                f"{self.totals.an_unlisted_key!r}; the earlier copies stay. MinIO hides a/b while it has an object a"
+            )
 
     def _may_delete(self, so_far: Totals) -> bool:
         return self._options.delete or not (self.totals.is_mass_delete or so_far.has_many_gone)
@@ -126,6 +138,19 @@ class BucketImport:
         for other in (each for each in SETTINGS if each.title in settings.NEAREST):
             async for title in settings_of(self._route.bucket, [other]):
                 self._left_out(f"{title}; {settings.NEAREST[other.title]}")
+
+    async def _check_own_settings(self, public: tuple[Rule, ...]) -> None:
+        """A folder that was here before the first import must neither publish nor drop what arrives."""
+        wanted = {type(setting): value or () for setting, value in self._wanted}
+        allowed = wanted.get(settings.PolicySetting, ())
+        for rule in public if self.totals.missing else ():
+            if rule.rights & ~reduce(or_, (each.rights for each in allowed if rule.prefix.startswith(each.prefix)), 0):
+                message = "it is more public in dfs than at the source, so nothing is copied into it"
+                raise FileExists(message, "make it private with `dfs public`, and import again")
+        rules = wanted.get(settings.LifecycleSetting)
+        if self.totals.expired and await self._client.folders.expiry(self._folder) != rules:
+            message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
+            raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")
 
     async def _make_settings(self, is_due: Callable[[Setting[Any]], bool]) -> None:
         for setting, wanted in self._wanted:

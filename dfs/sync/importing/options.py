@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from urllib.parse import urlsplit
 
 from attrs import frozen
@@ -42,6 +43,9 @@ class ImportOptions:
             raise UsageError(f"{self.url!r} is not the address of an S3 service", hint)
         if parts.path.strip("/") or parts.query or parts.fragment:
             raise UsageError("the address must end after the host and the port", "--bucket NAME imports one bucket")
+        for name in self.buckets:
+            if not re.fullmatch(r"[A-Za-z0-9._-]{1,255}", name):
+                raise UsageError(f"{name!r} is not the name of a bucket", "name each bucket by itself, without a /")
 
 
 class ImportObserver(SyncObserver):

@@ -48,7 +48,7 @@ class _Import:
     async def run(self) -> ImportResult:
         options, names = self._options, await self._open()
         await self._each(lambda bucket: bucket.survey())
-        has_work = any(bucket.totals.differing for bucket in self._buckets)
+        has_work = any(bucket.totals.has_work for bucket in self._buckets)
         await self._check_room(total := sum(bucket.totals.missing_bytes for bucket in self._buckets))
         meter = Meter(self._runtime.reactor.seconds, total, self._observer.progress)
         await self._each(lambda bucket: bucket.copy(meter.advance))
@@ -58,6 +58,8 @@ class _Import:
             await self._each(lambda bucket: bucket.compare())
         for name in (new := [] if options.buckets else sorted(set(await self._service.buckets()) - names)):
             self._observer.differs(Mismatch("missing", f"{name}/", 0))
+        for bucket in self._buckets:
+            bucket.tell_unlisted()
         totals = [bucket.totals for bucket in self._buckets]
         return ImportResult(
             buckets=len(totals), same=sum(each.same for each in totals), expired=sum(each.expired for each in totals),
@@ -88,6 +90,8 @@ class _Import:
             made = {}
         if not (made or options.buckets or service.is_minio):
             raise FileNotFound(f"these keys see no bucket at {service.url}", "check both, or name one with --bucket")
+        if made and service.is_minio:
+            await service.probe_cors()
         for name in dict.fromkeys(options.buckets or made):
             route = FromBucket(self._client, options.transfer, self._runtime, f"{name}/", Bucket(service, name, ""))
             self._buckets.append(BucketImport(route, max(0, made.get(name) or 0), options, self._observer))

@@ -219,7 +219,12 @@ class CorsSetting(Setting[tuple[CorsRule, ...]]):
             CorsRule.from_elements({tag: [each.text for each in rule.iterfind(tag) if each.text] for tag in ELEMENTS})
             for rule in (await self._xml("cors")).iterfind("CORSRule")
         )
-        return rules or (OPEN_CORS if self.bucket.service.is_minio else None)
+        if rules or not self.bucket.service.is_minio:
+            return rules or None
+        if self.bucket.service.allows_any_origin:
+            return OPEN_CORS
+        self.left_out("CORS, because MinIO does not tell which origins it allows; name them with `dfs cors`")
+        return None
 
     async def here(self) -> tuple[CorsRule, ...] | None:
         return await self.client.folders.cors(self.folder) or None

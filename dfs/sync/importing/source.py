@@ -51,6 +51,14 @@ class SourceBucket:
                 break
         return list(found.values())[::-1]
 
+    async def can_read(self, key: str) -> bool:
+        """MinIO serves ``a/b`` without listing it, once there is an object or a delete marker ``a``."""
+        try:
+            await self.bucket.head(key)
+        except FileNotFound:
+            return False
+        return True
+
     async def _pages(self, prefix: str, size: int) -> AsyncIterator[tuple[tuple[SourceVersion, ...], bool]]:
         """Each with whether it is the last."""
         service = self.bucket.service

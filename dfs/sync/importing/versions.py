@@ -44,7 +44,10 @@ MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
 
 @define
 class Totals:
-    """Of the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others versions."""
+    """Of the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others versions.
+
+    :ivar unlisted: how many imported names the source still serves, but no longer lists.
+    """
 
     same: int = 0
     outdated: int = 0
@@ -56,6 +59,8 @@ class Totals:
     own: int = 0
     conflicts: int = 0
     differing: int = 0
+    unlisted: int = 0
+    an_unlisted_key: str = ""
 
     def add(self, plan: Plan) -> None:
         self.same += len(plan.same)
@@ -68,6 +73,11 @@ class Totals:
         self.own += plan.is_own
         self.conflicts += bool(plan.conflict)
         self.differing += plan.has_steps
+
+    @property
+    def has_work(self) -> bool:
+        """Expired versions count, because the import may change the rules."""
+        return bool(self.differing or self.expired)
 
     @property
     def has_many_gone(self) -> bool:
@@ -151,6 +161,10 @@ class VersionImport:
                 name, plan = await self._plan(name)
                 if plan.gone or plan.replaced:  # a gap in a long listing is no proof
                     name, plan = await self._plan(evolve(name, theirs=await self._source.versions(name.key)))
+                if plan.gone and not name.theirs and await self._source.can_read(name.key):
+                    self._totals.unlisted += 1
+                    self._totals.an_unlisted_key = name.key
+                    return
                 self._totals.add(plan)
                 await visit(name, plan)
             except (Unavailable, ClusterFull):

@@ -5,6 +5,7 @@ from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
+DROPPED = "server", "x-amz-id-2", "transfer-encoding"
 ERROR = b"<Error><Code>SlowDown</Code><Message>Reduce your request rate.</Message></Error>"
 
 
@@ -54,9 +55,7 @@ class Relay(BaseHTTPRequestHandler):
             target.request(self.command, self.path, flipped(body) if body and fault == "flip" else body, self.headers)
             answer = target.getresponse()
             status, data = answer.status, answer.read()
-            headers = [
-                each for each in answer.getheaders() if each[0].lower() not in ("x-amz-id-2", "transfer-encoding")
-            ]
+            headers = [each for each in answer.getheaders() if each[0].lower() not in DROPPED]
             headers += [("Content-Length", len(data))] * answer.chunked
             target.close()
         self.send_response_only(status)

@@ -20,7 +20,7 @@ NO_MINIO = None if shutil.which("minio") else "MinIO is not installed"
 
 
 class GuideCase(RealClusterCase):
-    def start_minio(self, host="127.0.0.1", port=0):
+    def start_minio(self, host="127.0.0.1", port=0, **more):
         free, console = free_ports(2, Random())
         port = port or free
         settings = {
@@ -31,7 +31,7 @@ class GuideCase(RealClusterCase):
         }
         self.minio = server = subprocess.Popen(
             ["minio", "server", "minio", "--address", f"{host}:{port}", "--console-address", f"127.0.0.1:{console}"],
-            env={"PATH": os.environ["PATH"], "HOME": self.folder, **settings}, cwd=self.folder,
+            env={"PATH": os.environ["PATH"], "HOME": self.folder, **settings, **more}, cwd=self.folder,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         )  # fmt: skip
         self.addCleanup(end, server)

@@ -10,6 +10,7 @@ from http.client import HTTPConnection
 
 from dfs.gateway.test.clients import boto_client
 from dfs.sync.importing.test import estate
+from dfs.sync.test.proxy import Proxy
 from dfs.sync.test.test_s3 import LARGE, aws_environment, put_in_parts
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase
@@ -54,6 +55,33 @@ class ImportTests(ServeCase, GuideCase):
         self.serve_as(in_place)
         self.assertEqual(estate.rights(boto_client(self.url, KEYS)), rights)
         self.other_service()
+
+    def test_unlike_sides(self):
+        """MinIO is behind a proxy, narrows CORS and hides a key.  dfs has two of its buckets, with other settings."""
+        theirs = self.start_minio(MINIO_API_CORS_ALLOW_ORIGIN="https://app.example")
+        self.addCleanup((proxy := Proxy(self.url)).stop)
+        self.url, self.dir = proxy.url, os.path.join(self.folder, "data")
+        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
+        self.environment |= aws_environment(self.folder, self.url, KEYS) | {"DFS_ADDRESS": self.address(1)}
+        self.serve_as("MINIO_DEFAULT_BUCKETS=open:download,brief\n" + self.blocks("from-minio.md")[0])
+        ours = boto_client(f"http://{self.address(1)}:9100", KEYS)
+        for bucket in "open", "brief", "new":
+            theirs.create_bucket(Bucket=bucket)
+            theirs.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+            for _ in range(3):
+                theirs.put_object(Bucket=bucket, Key="a/b", Body=b"kept")
+        rule = {"Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NewerNoncurrentVersions": 1}}
+        ours.put_bucket_lifecycle_configuration(Bucket="brief", LifecycleConfiguration={"Rules": [rule]})
+        written = theirs.head_object(Bucket="new", Key="a/b")["ResponseMetadata"]["HTTPHeaders"]["date"]
+        self.until(lambda: theirs.list_buckets()["ResponseMetadata"]["HTTPHeaders"]["date"] != written, "a second")
+        result = self.run_import(code=4)
+        self.assertEqual((result["copied"], result["failed"]), (3, 2))
+        self.assertIn("new: CORS", "".join(result["left_out"]))
+        self.assertNotIn("users", "".join(result["left_out"]))
+
+        theirs.put_object(Bucket="new", Key="a", Body=b"")
+        self.assertIn("'a/b'", "".join(self.run_import("--bucket", "new")["left_out"]))
+        self.assertEqual(ours.get_object(Bucket="new", Key="a/b")["Body"].read(), b"kept")
 
     def other_service(self):
         """From Python, and in pages of three.  The source is our own gateway, which lists neither tags nor locks."""

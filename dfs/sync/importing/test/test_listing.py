@@ -35,7 +35,8 @@ def read_as_anything(body):
     async def document(*_):
         return body
 
-    bucket, taken = SimpleNamespace(name="b", service=SimpleNamespace(document=document, is_minio=True)), 0
+    service = SimpleNamespace(document=document, is_minio=True, allows_any_origin=True)
+    bucket, taken = SimpleNamespace(name="b", service=service), 0
     with contextlib.suppress(BadRequest):
         taken += bool(parse_page(body))
     for kind in (settings.VersioningSetting, settings.LockSetting, *settings.OPTIONAL):

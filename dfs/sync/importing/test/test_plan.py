@@ -7,8 +7,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Version
 from dfs.protocol.values import FileSpec, Lock, LockMode, Properties, Provenance
+from dfs.runtime.errors import UsageError
 from dfs.sync.importing.listing import SourceVersion, TagsAndLock
+from dfs.sync.importing.options import ImportOptions
 from dfs.sync.importing.plan import Plan, Planner
+from dfs.sync.importing.versions import Totals
 from dfs.sync.objects import with_receipt
 
 PLANNER = Planner("b/", 7, has_versions=True, has_locks=True)
@@ -107,6 +110,16 @@ class PlanTests(SynchronousTestCase):
         self.assertEqual(steps("abc", "", rules=(older,)), ("bc", "", ""))
         self.assertEqual(steps("a", "a-", rules=(files,)), ("", "", ""))
         self.assertEqual(steps("a1", "a-", rules=(files,)), ("1", "-", ""))
+
+    def test_rules_may_change(self):
+        """What the survey took for expired is looked at again after the settings were made."""
+        (totals := Totals()).add(plan("n", "", rules=(ExpiryRule("b/", 1000),), has_versions=False))
+        self.assertEqual((totals.differing, totals.has_work), (0, True))
+
+    def test_bucket_names(self):
+        """A path or a list is refused before anything is planned."""
+        for name in "", "media/2024", "one,two":
+            self.assertRaises(UsageError, ImportOptions, "http://nas", (name,))
 
     def test_not_expired(self):
         """A rule that does not cover a version does not keep it from being copied."""
