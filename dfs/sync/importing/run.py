@@ -34,7 +34,14 @@ async def run_import(
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
     async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime) as service:
-        return await _Import(client, service, options, runtime, observer).run()
+        from dfs.sync.bucket import ADDRESS  # it needs boto3
+
+        try:
+            return await _Import(client, service, options, runtime, observer).run()
+        except DFSError as error:
+            if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
+                raise
+            raise type(error)(error.message, error.hint.replace(ADDRESS, "check the address")) from error
 
 
 class _Import:
@@ -69,7 +76,7 @@ class _Import:
 
     async def _open(self) -> set[str]:
         """Find the buckets, and return their names."""
-        from dfs.sync.bucket import ADDRESS, Bucket  # these need boto3
+        from dfs.sync.bucket import Bucket  # these need boto3
         from dfs.sync.importing.bucket import BucketImport
         from dfs.sync.s3 import FromBucket
 
@@ -77,7 +84,7 @@ class _Import:
         try:
             host_id = await service.host_id(next(iter(options.buckets), ""))
         except DFSError as error:
-            hint = error.hint.replace(ADDRESS, "check the address") or "give the port of S3, not that of a console"
+            hint = error.hint or "give the port of S3, not that of a console"
             raise type(error)(error.message, hint) from error
         if host_id == (await self._client.status()).cluster_id.hex()[:16]:
             raise UsageError(
