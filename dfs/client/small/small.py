@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
+from typing import TypeVar
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
@@ -55,6 +56,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.values import FileSpec, file_digest
 
+T = TypeVar("T")
 _log = Logger()
 
 
@@ -284,7 +286,11 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
     if chunk.length > MAX_BATCH or file_digest(chunk.sha256) != info.digest:
         return None
     try:
-        return await (_get_shards(requests, info, chunk, chunk.stripe) if chunk.stripe else requests.get(info, chunk))
+        if chunk.stripe:
+            return await _get_shards(requests, info, chunk, chunk.stripe)
+        if chunk.places and len(chunk.replicas) > 1:  # on this machine a delay is the disk's, not the link's
+            return await _unless_late(requests.context, Deferred.fromCoroutine(requests.get(info, chunk)))
+        return await requests.get(info, chunk)
     except DFSError as error:
         _log.debug("{name} is fetched alone: {error}", name=info.name, error=error)
         return None
@@ -303,15 +309,21 @@ async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo
         missing.discard(shard)
         return content
 
-    reading = Deferred.fromCoroutine(gather(reactor, map(get, shards)))
-    late = reactor.callLater(context.hedge_after, reading.cancel)
+    if contents := await _unless_late(context, Deferred.fromCoroutine(gather(reactor, map(get, shards)))):
+        return b"".join(contents)[: chunk.length]
+    until = reactor.seconds() + SHUNNED
+    context.shunned.update({each.node: until for shard in missing for each in shard.replicas})
+    return None
+
+
+async def _unless_late(context: Context, reading: Deferred[T]) -> T | None:
+    """None once it is time to ask another server, which a batch never does."""
+    late = context.runtime.reactor.callLater(context.hedge_after, reading.cancel)
     try:
-        return b"".join(await reading)[: chunk.length]
+        return await reading
     except CancelledError:
         if late.active():
             raise
-        until = reactor.seconds() + SHUNNED
-        context.shunned.update({each.node: until for shard in missing for each in shard.replicas})
         return None
     finally:
         if late.active():

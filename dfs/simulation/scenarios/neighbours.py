@@ -121,6 +121,21 @@ async def disk_hangs(env: Environment) -> None:
     await delete_all(env)
 
 
+async def copy_hangs(env: Environment) -> None:
+    """A reader that has left a hanging disk to its server does not wait long for that server either."""
+    _, client = await warmed(env)
+    (name,) = await put_all(env, client, [MEDIUM], "copies/")
+    file = await client.open(name)
+    assert file._placed is not None
+    disk, began = env.cluster.chunks[file._placed.places[0].node].host.disk, env.world.clock.now
+    disk.inject("pread", count=1)  # a frozen disk holds up only the threads of its own host
+    disk.freeze()
+    check(await file.read() == env.stored[name], "other bytes were returned")
+    seconds = env.world.clock.now - began
+    disk.thaw()
+    check(seconds < 3 * client._context.hedge_after, f"the read took {seconds:.1f} s")
+
+
 async def damaged(prefix: str, env: Environment) -> None:
     """A reader finds other bytes in the file.  It gets the right ones from the servers, which heal the damage."""
     _, client = await warmed(env)
@@ -155,6 +170,7 @@ SCENARIOS = (
     Scenario("S83", "shared memory cannot be read", memory_unreadable, BESIDE),
     Scenario("S83", "a server reads shared memory late", late_server, BESIDE),
     Scenario("S83", "a disk hangs under many uploads", disk_hangs, evolve(BESIDE, chunk_servers=7, patience=30.0)),
+    Scenario("S83", "a disk hangs under the read of a copy", copy_hangs, BESIDE),
     Scenario("S83", "a reader opens a damaged shard", partial(damaged, "d/damaged/"), BESIDE),
     Scenario("S83", "a reader opens a damaged copy", partial(damaged, "copies/"), BESIDE),
     Scenario("S83", "a reader cannot read a file", unreadable, BESIDE),

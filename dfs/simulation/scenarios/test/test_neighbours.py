@@ -45,6 +45,10 @@ class NeighbourScenarios(ScenarioCase):
         """Uploads do not queue behind those that wait for a hanging disk (S83)."""
         self.play("S83", "a disk hangs under many uploads")
 
+    def test_copy_hangs(self):
+        """Another copy soon stands in for one on a hanging disk (S83)."""
+        self.play("S83", "a disk hangs under the read of a copy")
+
     def test_damaged(self):
         """Bytes from a file are compared with their committed hash (S83)."""
         self.play("S83", "a reader opens a damaged shard")
