@@ -15,8 +15,10 @@ import ctypes
 import mmap
 import os
 import shutil
+import signal
 import subprocess
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import attrs
@@ -95,6 +97,20 @@ class SpinningDisk(LoopDisk):
     def stall(self, seconds: float) -> None:
         """The next flush, and all that comes behind it, waits so long."""
         self._panel.next_stall = round(seconds * MICROSECONDS)
+
+    @contextmanager
+    def hanging(self) -> Iterator[None]:
+        """It answers nothing.  Not even SIGKILL ends a thread that looks a name up."""
+        for step in "--freeze", "--unfreeze":  # the journal lets go of the blocks of folders
+            run("fsfreeze", step, self.path)
+        run("mount", "-o", "remount", self.path)  # forgets the names
+        with open(self.device, "rb") as device:
+            os.posix_fadvise(device.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def counts(self) -> Counts:
         counted = {name: getattr(self._panel, name) for name in attrs.fields_dict(Counts)}

@@ -10,6 +10,7 @@ order and then exits. If such a thread holds the interpreter, the kernel ends th
 Orders and reports are JSON datagrams. An order starts or stops the server with a number. A report says that the
 server ``is_stopping``, or gives the ``words`` with which it has ended and whether it ``has_failed``. A host that
 ``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the end of each that is left.
+A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from attrs import define, evolve, field
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogBeginner
 
+from dfs.cli.serve.ports import send_ports
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import WARNING
 from dfs.disk.real import OpenFiles
@@ -113,6 +115,7 @@ class HostedServer:
     ) -> None:
         self.number: int = order["start"]
         self.name: str = order["name"]
+        self.is_gateway = order.get("plugin") == "dfs-s3"
         self.words, self.has_failed, self.hangs = "", False, False
         self.reactor: Any = SharedReactor(loop)
         self.threads = PoolThreads(self.reactor, owner=self.name)
@@ -138,6 +141,11 @@ class HostedServer:
         except Exception as error:  # noqa: BLE001 - the neighbours go on
             _log.failure("the start failed")
             self.fail(f"{type(error).__name__}: {error}")
+
+    @property
+    def listening(self) -> list[int]:
+        """The descriptors of a gateway's ports."""
+        return [port.fileno() for port in self._service.ports] if self.is_gateway and self._service else []
 
     def _check(self, options: Any) -> Any:
         """Blocks. Raises SystemExit with a sentence."""
@@ -171,7 +179,8 @@ class HostedServer:
 
     def release(self) -> None:
         """Wait for its threads, then close its files and last its locks. Blocks for as long as its disk hangs."""
-        self.threads.join()
+        if not self.is_gateway:  # it owns no folder, and its reads may hang in any disk
+            self.threads.join()
         for each in sorted(self._files, key=lambda each: each.is_lock):
             with suppress(DiskError):  # the descriptor is closed all the same
                 each.close()
@@ -223,10 +232,16 @@ class Host:
         order = json.loads(datagram)
         if "start" in order:
             guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
-            guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(guest.start()))
+            guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(self._start(guest)))
         elif (number := order["stop"]) in self._guests:
             self._report(server=number, is_stopping=True)
             self._guests[number].reactor.callFromThread(self._guests[number].stop, "it was asked to stop")
+
+    async def _start(self, guest: HostedServer) -> None:
+        await guest.start()
+        if listening := guest.listening:
+            with suppress(OSError):  # `dfs serve` is gone, or there is no /proc
+                send_ports(self._orders, json.dumps({"server": guest.number, "ports": True}).encode(), listening)
 
     def connectionLost(self, reason: Any) -> None:
         """An order could not be carried out, and the log says why. `dfs serve` starts another host."""

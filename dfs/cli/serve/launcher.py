@@ -30,6 +30,7 @@ from typing import Any, NoReturn
 from attrs import define, field
 
 from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
+from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
 from dfs.runtime.capacity import usable_cores, usable_memory
 from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
@@ -102,6 +103,7 @@ class _Link:
     number: int
     socket: socket.socket
     starts: dict[int, Start] = field(factory=dict)
+    ports: dict[int, GatewayPorts] = field(factory=dict)
 
 
 class Launcher:
@@ -190,12 +192,18 @@ class Launcher:
         for link in list(self._links.values()):
             while link.starts and (report := _next_report(link.socket)):
                 self._take(link, report)
+            if len(link.starts) == 1 and any(each.is_stuck() for each in link.ports.values()):
+                self._take(link, {"words": "it was killed while it waited for a disk", "has_failed": False})
         for host, link in list(self._links.items()):
             if not link.starts:
                 self._links.pop(host).socket.close()
 
     def _take(self, link: _Link, report: dict[str, Any]) -> None:
         """A report that names no server is about the whole host."""
+        if "ports" in report:
+            if report["ports"]:  # none arrive if this process is out of descriptors
+                link.ports[report["server"]] = GatewayPorts(report["ports"])
+            return
         if "is_leaving" in report:  # its name is free for a new host
             host = next(host for host, each in self._links.items() if each is link)
             self._links[f"{host} {link.number}"] = self._links.pop(host)
@@ -207,6 +215,8 @@ class Launcher:
             if "reason" in report:
                 link.starts[number].words = report["reason"]
             if "words" in report:
+                if number in link.ports:
+                    link.ports.pop(number).free()
                 start = link.starts.pop(number)
                 start.has_ended, start.words = True, start.words or report["words"]
                 if report["has_failed"]:
@@ -216,13 +226,17 @@ class Launcher:
 def _next_report(link: socket.socket) -> dict[str, Any] | None:
     """Raises LauncherGone."""
     try:
-        report: dict[str, Any] = json.loads(link.recv(MAX_DATAGRAM, socket.MSG_DONTWAIT))
+        flags = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC  # socket.recv_fds ignores its flags
+        datagram, passed, _, _ = link.recvmsg(MAX_DATAGRAM, socket.CMSG_SPACE(4 * MAX_DESCRIPTORS), flags)
+        report: dict[str, Any] = json.loads(datagram)
     except BlockingIOError:
         return None
     except ConnectionResetError:  # the host left orders unread; its reports follow
         return _next_report(link)
     except (OSError, ValueError) as error:
         raise LauncherGone from error
+    if "ports" in report:
+        report["ports"] = [each for _, _, numbers in passed for each in memoryview(numbers).cast("i")]
     return report
 
 

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import threading
 
 from twisted.internet.protocol import Factory, Protocol
 from twisted.logger import LogLevel
@@ -10,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.serve.host import Host, HostedServer, Log
 from dfs.runtime.errors import ThreadsStopped
+from dfs.runtime.reactors import Loop
 
 
 class LogTests(SynchronousTestCase):
@@ -29,6 +31,20 @@ class LogTests(SynchronousTestCase):
 
 
 class EvictionTests(SynchronousTestCase):
+    def test_gateway_with_a_hanging_read(self):
+        """It has ended although that thread has not, so its successor can start."""
+        loop, began, disk = Loop(), threading.Event(), threading.Event()
+        self.addCleanup(loop.poller.close)
+        self.addCleanup(os.close, loop._waker)
+        guest = HostedServer(loop, {"start": 1, "name": "gateway", "plugin": "dfs-s3"}, print)
+        self.addCleanup(guest.threads.join)
+        self.addCleanup(disk.set)
+        guest.threads.run(lambda: (began.set(), disk.wait(30), disk.set()))
+        began.wait()
+        guest.threads.stop()
+        guest.release()
+        self.assertFalse(disk.is_set())
+
     def test_work_for_a_lost_connection(self):
         """A server that did not stop in order may still ask its threads for work when its connections are closed.
         That is no error for the log, and the work ends before the server's files are closed."""
