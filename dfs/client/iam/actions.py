@@ -44,20 +44,28 @@ NAMES = {
     Action.PUT_CORS: "PutBucketCors",
     Action.GET_ENCRYPTION: "GetEncryptionConfiguration",
     Action.PUT_ENCRYPTION: "PutEncryptionConfiguration",
+    Action.DELETE_CORS: "DeleteBucketCors",
+    Action.GET_PUBLIC_STATUS: "GetBucketPolicyStatus",
+    Action.GET_NOTIFICATION: "GetBucketNotification",
+    Action.GET_REPLICATION: "GetReplicationConfiguration",
+    Action.GET_ATTRIBUTES: "GetObjectAttributes",
+    Action.GET_VERSION_ATTRIBUTES: "GetObjectVersionAttributes",
 }
+OF_ACLS = ("s3:getobjectacl", "s3:putobjectacl", "s3:getbucketacl")
+"""Only Amazon has these.  To allow them adds nothing, and they cannot be denied."""
+
 _WITHOUT_EFFECT = """
-    GetObjectAttributes GetObjectVersionAttributes GetObjectVersionTagging PutObjectVersionTagging
-    DeleteObjectVersionTagging GetBucketPolicyStatus DeleteBucketCors ForceDeleteBucket GetObjectAcl PutObjectAcl
-    GetBucketAcl GetBucketNotification PutBucketNotification ListenNotification ListenBucketNotification
-    GetReplicationConfiguration PutReplicationConfiguration ReplicateObject ReplicateDelete ReplicateTags
+    GetObjectVersionTagging PutObjectVersionTagging DeleteObjectVersionTagging GetObjectAcl PutObjectAcl GetBucketAcl
+    ForceDeleteBucket PutBucketNotification ListenNotification ListenBucketNotification
+    PutReplicationConfiguration ReplicateObject ReplicateDelete ReplicateTags
     GetObjectVersionForReplication ResetBucketReplicationState RestoreObject PutObjectFanOut
 """
-"""Another action decides about these requests, or dfs refuses them to everyone."""
+"""Another action decides about these requests, as at MinIO, or dfs refuses them to everyone."""
 
 _MEANINGS = {
     **dict.fromkeys(_WITHOUT_EFFECT.split(), 0),
     **{name: action.value for action, name in NAMES.items()},
-    "GetObjectVersion": Action.GET.value,
+    **dict.fromkeys(("GetObject", "GetObjectVersion"), (Action.GET | Action.STAT).value),
     "ListAllMyBuckets": Action.SEE_BUCKET.value,
     "HeadBucket": Action.SEE_BUCKET.value,
 }

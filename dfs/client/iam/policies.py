@@ -12,7 +12,7 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from dfs.client.iam.actions import NAMES, matching
+from dfs.client.iam.actions import NAMES, OF_ACLS, matching
 from dfs.client.iam.document import (
     ARN,
     NOT_IN_A_PREFIX,
@@ -123,6 +123,8 @@ class _Statement:
         for name in names:
             if (actions := matching(name)) is None and not name.startswith(("admin:", "kms:", "sts:", "s3tables:")):
                 self.note(f"the action {shown(name)}", "doc/mc.md lists the actions")
+            elif self.denies and key == "Action" and name.lower() in OF_ACLS:
+                self.note(f"a Deny of {shown(name)}", "s3:GetBucketPolicy and s3:PutBucketPolicy decide about ACLs")
             found |= actions or 0
         if key == "NotAction":
             self.admin = ["admin:*"] * self.denies
@@ -201,7 +203,7 @@ def combined(user: User, policies: Sequence[NamedPolicy] = ()) -> NamedPolicy:
 
 
 def action_names(actions: int) -> list[str]:
-    return ["s3:*"] if actions == ALL_ACTIONS else [f"s3:{NAMES[action]}" for action in Action(actions)]
+    return ["s3:*"] if actions == ALL_ACTIONS else [f"s3:{name}" for action, name in NAMES.items() if action & actions]
 
 
 def policy_text(policy: NamedPolicy) -> str:

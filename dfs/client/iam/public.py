@@ -29,7 +29,7 @@ from dfs.client.iam.document import (
 )
 from dfs.client.iam.policies import translate
 from dfs.protocol.messages import Action, PublicPolicy, Right, Rule
-from dfs.protocol.messages.permits import OWN_NAME
+from dfs.protocol.messages.permits import ATTRIBUTES, OWN_NAME
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import MAX_RULE_BYTES, MAX_RULES
 from dfs.protocol.values import MAX_NAME
@@ -59,7 +59,12 @@ _HARMLESS = (
     | Action.LIST_UPLOADS
     | Action.LIST_PARTS
     | Action.ABORT_UPLOAD
+    | Action.STAT
+    | ATTRIBUTES
 )
+_IMPLIED = {Right.READ: Action.GET_ATTRIBUTES, Right.WRITE: Action.LIST_PARTS | Action.ABORT_UPLOAD}
+"""What a public right allows beside the action of its own name."""
+
 _PATTERN = re.compile("s3:[a-z*?]{1,64}")
 
 
@@ -106,8 +111,9 @@ def _nearest(statements: list[tuple[str, Any]], folder: str) -> tuple[list[Rule]
         if permit.actions & ~int(_HARMLESS):
             left_out.append(f"in {prefix!r} only getting, putting, listing and deleting objects can be public")
         for denial in policy.denied:
-            if denial.actions & rights and _overlap(denial.prefix.partition(OWN_NAME)[0], prefix):
-                rights &= ~denial.actions
+            taken = denial.actions | sum(right.value for right, more in _IMPLIED.items() if denial.actions & more)
+            if taken & rights and _overlap(denial.prefix.partition(OWN_NAME)[0], prefix):
+                rights &= ~taken
                 left_out.append(f"a Deny now holds for all of {prefix!r}; open the rest by prefix with `dfs public`")
         rules.append(Rule(prefix, rights))
     return rules, left_out
@@ -196,7 +202,9 @@ def render_policy(rules: Iterable[Rule], bucket: str) -> str:
         statement = {"Effect": "Allow", "Principal": EVERYONE[2], "Action": actions, "Resource": [ARN + resource]}
         statements.append(statement | more)
 
-    allow(["s3:GetBucketLocation"], bucket)
+    rules = tuple(rules)
+    takes_uploads = any(rule.rights & Right.WRITE for rule in rules)
+    allow(["s3:GetBucketLocation"] + ["s3:ListBucketMultipartUploads"] * takes_uploads, bucket)
     for rule in rules:
         if rule.rights & Right.LIST:
             prefix = rule.prefix.partition("/")[2]
@@ -204,5 +212,7 @@ def render_policy(rules: Iterable[Rule], bucket: str) -> str:
                 ["s3:ListBucket"], bucket, **{"Condition": {"StringEquals": {"s3:prefix": [prefix]}}} if prefix else {}
             )
         if actions := [action for action in list(ACTIONS)[:4] if ACTIONS[action] & rule.rights & ~Right.LIST.value]:
+            if rule.rights & Right.WRITE:
+                actions += ["s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"]
             allow(actions, f"{rule.prefix}*")
     return json.dumps({"Version": VERSIONS[0], "Statement": statements})

@@ -231,7 +231,8 @@ class S3:
         fs = (await services.client()).acting_as(sender.access_key)
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
         if name in actions.OF_OPERATIONS and not sender.is_guest:
-            actions.check((await fs.users.whoami()).user, name, call.name)
+            user = (await fs.users.whoami()).user
+            call = evolve(call, is_view_only=actions.check(user, name, call.name, version_id is not None))
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
             response = await operation(call)

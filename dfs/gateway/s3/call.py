@@ -8,7 +8,7 @@ from functools import partial
 from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.api import Client
 from dfs.client.expiry import with_ids
@@ -22,6 +22,7 @@ from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
 from dfs.protocol.errors import FileExists, PreconditionFailed, UnknownRequest
+from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
 from dfs.protocol.values import Properties
@@ -126,7 +127,10 @@ class Buckets:
 
 @record
 class Call:
-    """``fs`` acts as the user who signed: the cluster checks the rights, not the gateway."""
+    """``fs`` acts as the user who signed: the cluster checks the rights, not the gateway.
+
+    :ivar is_view_only: a policy allows this operation on an object that the user may not get.
+    """
 
     services: Services
     buckets: Buckets
@@ -136,6 +140,7 @@ class Call:
     bucket: str
     key: str
     version_id: int | None = None
+    is_view_only: bool = False
 
     @property
     def reader(self) -> Client:
@@ -196,6 +201,11 @@ class Call:
             raise S3Error("AccessDenied", f"this key has no right in {self.folder}")
         return await self.buckets.get(self.bucket)
 
+    async def viewed_file(self) -> FileInfo:
+        """For an operation that shows only the tags, the lock or the ACL of the object."""
+        call = evolve(self, fs=await self.services.client()) if self.is_view_only else self
+        return await call.reader.stat(self.name)
+
     async def change_properties(self, change: Callable[[Properties], Properties]) -> int:
         """Of the object or the bucket, without losing what another changes at the same time.  The version id."""
         for _ in range(TRIES):
@@ -205,7 +215,7 @@ class Call:
                     await self.fs.folders.set_properties(self.folder, change(former), former)
                     self.buckets.forget(self.bucket)
                     return 0
-                former = properties_of(info := await self.reader.stat(self.name))
+                former = properties_of(info := await self.viewed_file())
                 if self.version_id is None:
                     await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
                 else:

@@ -117,7 +117,7 @@ async def _check_bucket(call: Call) -> None:
 
 async def _locked_file(call: Call) -> tuple[FileInfo, Lock]:
     await _check_bucket(call)
-    info = await call.reader.stat(call.name)
+    info = await call.viewed_file()
     return info, info.lock or Lock()
 
 

@@ -61,7 +61,7 @@ async def _change(call: Call, policy: PublicPolicy | None = None, acl: int | Non
 async def _acl(call: Call) -> int:
     """The rights of guests that the ACL of the bucket or the object gives."""
     if call.key:
-        await call.reader.stat(call.name)
+        await call.viewed_file()
         return 0
     return (await call.own_bucket()).settings.public.acl
 

@@ -15,7 +15,7 @@ from dfs.gateway.s3.versions import id_header
 async def get(call: Call) -> Response:
     headers = {}
     if call.key:
-        info = await call.reader.stat(call.name)
+        info = await call.viewed_file()
         tags, headers = tags_of(properties_of(info)), id_header(info.version_id, call.version_id)
     elif not (tags := tags_of((await call.own_bucket()).properties)):
         raise S3Error("NoSuchTagSet", "the bucket has no tags")

@@ -3,6 +3,7 @@
 import json
 from copy import deepcopy
 
+from dfs.client.iam.public import nearest_public
 from dfs.client.s3_metadata import with_tags
 from dfs.gateway.minio.api import MAX_BODY, PREFIX
 from dfs.gateway.test.attempts import allowed, policy, statement
@@ -54,6 +55,14 @@ class PolicyTests(IamCase):
         self.assertEqual((self.get("a"), outcome(s3.head_object, Key="a")), (b"part", "403"))
         self.assertEqual(s3.list_buckets()["Buckets"], [])
 
+    def test_size_of_a_file(self):
+        """Any right shows it, also in a policy.  An action on tags does not."""
+        self.do(self.fs.upload(b"x", "box/a"))
+        s3, fs = self.ann(statement("GetObjectTagging", "box/*"))
+        self.assertEqual([outcome(call, Key="a") for call in (s3.get_object_tagging, s3.head_object)], ["", "403"])
+        self.do(self.users.set_policy("p", "box/:list"))
+        self.assertEqual(self.do(fs.stat("box/a")).size, 1)
+
     def test_bucket_properties(self):
         """CORS and tags lie in one record, and the cluster tells their actions apart."""
         s3, fs = self.ann(statement("PutBucketCors", "box"))
@@ -62,6 +71,7 @@ class PolicyTests(IamCase):
         )
         former = self.do(self.fs.folders.info("box/")).settings.properties
         self.denied(fs.folders.set_properties("box/", with_tags(former, [("a", "b")]), former))
+        self.denied(fs.folders.set_properties("box/", former.changed({"dfs.s3.cors": None}), former))
 
     def test_deny(self):
         """A denial holds against other policies and rules, and cannot be avoided by a move or by making it public."""
@@ -76,6 +86,59 @@ class PolicyTests(IamCase):
         self.denied(fs.copy("box/a/secret/x", "box/copy"))
         self.denied(fs.users.set_public("box/", Right.READ))
         self.denied(fs.users.list())
+
+    def test_each_denial(self):
+        """It refuses its own requests, and no others."""
+        self.s3.create_bucket(Bucket="lock", ObjectLockEnabledForBucket=True)
+        s3, _ = self.ann(statement("*", "*"))
+        everything = allowed(self.s3, s3, "lock")
+        for actions, refused in {
+            "GetObject": "get head get-version attributes version-attributes copy",
+            "GetObjectAttributes GetBucketPolicyStatus": "attributes get-policy-status",
+            "GetObjectVersionAttributes GetBucketNotification": "version-attributes get-notification",
+        }.items():
+            text = policy(statement("*", "*"), statement(actions, "lock/*", effect="Deny"))
+            self.do(self.users.set_policy("p", text.encode()))
+            self.assertEqual(everything - allowed(self.s3, s3, "lock"), set(refused.split()))
+        text = policy(statement("GetObjectAcl", "*", effect="Deny"))
+        self.assertRaises(BadRequest, self.do, self.users.set_policy("p", text.encode()))
+
+    def test_deny_in_public(self):
+        """What is public is open to a key, except for what its policies deny."""
+        for name in ("box/open", "box/secret/x"):
+            self.do(self.fs.upload(b"x", name))
+        self.do(self.users.set_public("box/", Right.ALL))
+        hidden = statement("ListBucket", "box", effect="Deny", Condition={"StringLike": {"s3:prefix": "secret/*"}})
+        s3, _ = self.ann(statement("*", "box/secret/*", effect="Deny"), hidden)
+        calls = s3.head_object, s3.get_object, s3.delete_object, s3.put_object
+        for more in ([], ["readwrite"]):
+            self.do(self.users.change_terms("ann", attach=more))
+            self.assertEqual([outcome(call, Key="secret/x") for call in calls], ["403"] + 3 * ["AccessDenied"])
+            self.assertEqual(outcome(s3.copy_object, Key="copy", CopySource="box/secret/x"), "AccessDenied")
+            self.assertEqual([outcome(call, Key="open") for call in calls], 4 * [""])
+            self.assertEqual([each["Key"] for each in s3.list_objects_v2(**BOX)["Contents"]], ["open"])
+
+    def test_denial_elsewhere(self):
+        """It does not keep a key from the chunks of a public file."""
+        self.do(self.fs.upload(bytes(200_000), "box/large", chunk_size=1 << 16))
+        self.do(self.users.set_public("box/", Right.READ))
+        _, fs = self.ann(statement("*", "other/*", effect="Deny"))
+        self.assertTrue(self.do(anext(fs.chunks(self.do(fs.stat("box/large"))))).grant)
+
+    def test_public_uploads(self):
+        """`mc anonymous get` takes a bucket for writable only if its policy has the actions of multipart uploads."""
+        self.do(self.users.set_public("box/", Right.ALL))
+        text = self.s3.get_bucket_policy(**BOX)["Policy"]
+        for action in ("ListBucketMultipartUploads", "AbortMultipartUpload", "ListMultipartUploadParts"):
+            self.assertIn(action, text)
+        self.s3.put_bucket_policy(**BOX, Policy=text)
+
+    def test_denial_for_guests(self):
+        """An import does not open a right that includes a denied action."""
+        denial = statement("AbortMultipartUpload", "box/*", effect="Deny", Principal="*")
+        text = policy(statement("GetObject PutObject", "box/*", Principal="*"), denial)
+        public, left_out = nearest_public(text.encode(), "box")
+        self.assertEqual(([rule.rights for rule in public.rules], len(left_out)), ([Right.READ], 1))
 
     def test_narrowed_key(self):
         """A narrowed key of admin is no admin.  Its own policy outlasts a pause, and ends with the key."""

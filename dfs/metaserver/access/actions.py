@@ -14,18 +14,18 @@ from dfs.metaserver.access import public
 from dfs.protocol import messages as m
 from dfs.protocol.messages import Action, Permit, Right, User, table
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import ON_OBJECTS, actions_of
+from dfs.protocol.messages.permits import ALL_ACTIONS, ON_OBJECTS, actions_of
 from dfs.protocol.messages.rights import Below, Need
 from dfs.protocol.values import TAG
 
-_STAT = Action.GET | Action.GET_TAGS | Action.PUT_TAGS | Action.DELETE_TAGS | Action.GET_RETENTION | Action.GET_HOLD
+_CORS = "dfs.s3.cors"
 _LISTINGS: dict[type[Any], int] = {
     m.ListVersions: Action.LIST | Action.LIST_VERSIONS,
     m.ListMultiparts: Action.LIST_UPLOADS,
 }
 _ONE_OF = _LISTINGS | {
-    m.GetFile: _STAT,
-    m.GetFileAt: _STAT,
+    m.GetFile: Action.GET | Action.STAT,
+    m.GetFileAt: Action.GET | Action.STAT,
     m.ListParts: Action.PUT | Action.LIST_PARTS | Action.ABORT_UPLOAD,  # each of them looks the upload up
     m.AbortMultipart: Action.ABORT_UPLOAD,
     m.GetExpiry: Action.GET_LIFECYCLE | Action.PUT_LIFECYCLE | Action.DELETE_BUCKET,
@@ -38,7 +38,7 @@ _PLAIN = public.REQUESTS | {m.ResumeUpload, m.MarkDeleted, m.RenameFile, m.Renam
 _ON_MARKERS: dict[int, int] = {Right.WRITE: Action.CREATE_BUCKET, Right.DELETE: Action.DELETE_BUCKET}
 _OF_PROPERTIES = {
     TAG: Action.PUT_BUCKET_TAGS,
-    "dfs.s3.cors": Action.PUT_CORS,
+    _CORS: Action.PUT_CORS,
     "dfs.s3.encryption": Action.PUT_ENCRYPTION,
 }
 
@@ -53,6 +53,11 @@ def permits(user: User, request: object, need: Need) -> bool:
         return False
     held = user.actions(subject, throughout=isinstance(request, m.RenameFolder | m.SetPublic | m.MoveMirror))
     return all(held & int(choice) for choice in _choices(request, right, subject))
+
+
+def denies(user: User, request: object, need: Need) -> bool:
+    """Whether a denial stands against this need, whatever allows it."""
+    return not permits(evolve(user, allowed=(Permit("", ALL_ACTIONS),)), request, need)
 
 
 def for_listing(user: User, request: object) -> User:
@@ -75,8 +80,9 @@ def _choices(request: Any, right: Right, name: str) -> Iterator[int]:
     elif kind is m.SetLock:
         yield from _to_lock(request)
     elif kind is m.SetFolderProperties:
-        yield sum(_OF_PROPERTIES.values())
-        yield from (_OF_PROPERTIES.get(key, Action.CREATE_BUCKET) for key in _changed(request))
+        yield sum(_OF_PROPERTIES.values()) | Action.DELETE_CORS
+        of_keys = _OF_PROPERTIES if request.properties.get(_CORS) else _OF_PROPERTIES | {_CORS: Action.DELETE_CORS}
+        yield from (of_keys.get(key, Action.CREATE_BUCKET) for key in _changed(request))
     elif kind is m.SetProperties and not is_marker:
         yield from _to_describe(request)
     elif kind is m.MoveMirror or not table.rights_of(kind).changes:

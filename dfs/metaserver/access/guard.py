@@ -134,12 +134,17 @@ class Guard:
             needs, unknown = await self._services.database.read(visible.by_name, asked)
             request = _without(request, unknown) if unknown else request
         lacking = public.beyond(user, needs) if may_be_public else []
+        if user.denied:
+            lacking = [need for need in lacking if not actions.denies(user, request, need)]
         granted = await self._services.database.read(public.granted, lacking) if lacking else {}
         for need in needs:
             if need not in granted and not (_permits(user, request, need) if user.allowed else _has(user, need)):
                 raise _refusal(user, need, is_named=need in asked)
         if user.allowed:
             user = actions.for_listing(user, request)
+        if granted and user.denied:  # such a user has permits in place of rules
+            permits = (m.Permit(rule.prefix, rule.rights) for rule in granted.values())
+            return evolve(user, allowed=(*user.allowed, *permits)), request
         return evolve(user, rules=(*user.rules, *granted.values())) if granted else user, request
 
     def _user(self, caller: Caller) -> User:

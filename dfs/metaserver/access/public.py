@@ -3,7 +3,7 @@
 They are narrower than a user's rules, so that they give no more than the same policy does in S3:
 
 - They count only for REQUESTS: to get, list, put and delete objects.
-- They never cover the bucket's marker.
+- They never cover the bucket's marker, or what a policy denies to the user who signed.
 - Only ``read`` shows the size and properties of a file, and a listing must lie wholly within a public prefix.
 """
 

@@ -65,6 +65,13 @@ class Action(enum.IntFlag):
     PUT_CORS = 1 << 32
     GET_ENCRYPTION = 1 << 33
     PUT_ENCRYPTION = 1 << 34
+    DELETE_CORS = 1 << 35
+    GET_PUBLIC_STATUS = 1 << 36
+    GET_NOTIFICATION = 1 << 37
+    GET_REPLICATION = 1 << 38
+    GET_ATTRIBUTES = 1 << 39  # beside GET, like the next
+    GET_VERSION_ATTRIBUTES = 1 << 40
+    STAT = 1 << 41  # a file's size and properties.  Any right has it, but of S3's actions only GetObject
 
 
 def _actions(names: str) -> int:
@@ -72,19 +79,20 @@ def _actions(names: str) -> int:
 
 
 ALL_ACTIONS = sum(action.value for action in Action)
-ON_OBJECTS = Action.LIST_VERSIONS.value - 1 - Action.LIST.value
+ATTRIBUTES = _actions("GET_ATTRIBUTES GET_VERSION_ATTRIBUTES")
+ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | Action.STAT.value
 LISTINGS = _actions("LIST LIST_VERSIONS LIST_UPLOADS")
 MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC")
 _OF_ANY_RIGHT = _actions(
     "GET_TAGS GET_RETENTION GET_HOLD SEE_BUCKET GET_VERSIONING GET_LOCKING GET_PUBLIC GET_BUCKET_TAGS GET_CORS "
-    "GET_ENCRYPTION"
+    "GET_ENCRYPTION GET_PUBLIC_STATUS GET_NOTIFICATION GET_REPLICATION STAT"
 )
 _OF_WRITE = _actions(
     "PUT PUT_TAGS DELETE_TAGS PUT_RETENTION LIST_PARTS ABORT_UPLOAD CREATE_BUCKET PUT_BUCKET_TAGS PUT_CORS "
-    "PUT_ENCRYPTION"
+    "DELETE_CORS PUT_ENCRYPTION"
 )
 _OF_RIGHTS = {
-    1: _OF_ANY_RIGHT | Action.GET.value,
+    1: _OF_ANY_RIGHT | Action.GET.value | ATTRIBUTES,
     2: _OF_ANY_RIGHT | _OF_WRITE,
     4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE"),
     8: _OF_ANY_RIGHT | _actions("DELETE ERASE DELETE_BUCKET GET_LIFECYCLE PUT_LIFECYCLE"),
@@ -148,7 +156,7 @@ BUILT_IN = {
     for policy in (
         NamedPolicy("consoleAdmin", (Permit("", ALL_ACTIONS),), admin=True),
         NamedPolicy("diagnostics"),
-        NamedPolicy("readonly", (Permit("", _actions("GET SEE_BUCKET")),)),
+        NamedPolicy("readonly", (Permit("", _actions("GET STAT SEE_BUCKET")),)),
         NamedPolicy("readwrite", (Permit("", ALL_ACTIONS),)),
         NamedPolicy("writeonly", (Permit("", _actions("PUT")),)),
     )
