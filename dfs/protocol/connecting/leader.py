@@ -157,9 +157,13 @@ class Attempts:
         else:
             self._refused.discard(address)
 
-    def failed(self, address: str, error: DFSError) -> bool:
-        """``address`` answered with an error, or not at all: whether to go on at once.  Raises what is final."""
-        self._errors[address] = error
+    def failed(self, address: str, error: DFSError, is_cut_short: bool = False) -> bool:
+        """``address`` answered with an error, or not at all: whether to go on at once.  Raises what is final.
+
+        :param is_cut_short: the try had only the rest of the patience, so silence does not replace an earlier reason.
+        """
+        if not (is_cut_short and isinstance(error, DeadlinePassed) and _is_lack(self._errors.get(address))):
+            self._errors[address] = error
         self._heard.add(address)
         if isinstance(error, NotLeader):
             self._route.leave(address)
@@ -198,7 +202,7 @@ class Attempts:
             if isinstance(error, DeadlinePassed) and self._loses_large(address):
                 return large_messages_lost(address)
         for error in self._errors.values():
-            if type(error) is Unavailable and error.hint:
+            if _is_lack(error):
                 return error
         return None
 
@@ -207,6 +211,10 @@ class Attempts:
             error.message if error.message.startswith(address) else f"{address}: {error.message}"
             for address, error in self._errors.items()
         )
+
+
+def _is_lack(error: DFSError | None) -> bool:
+    return type(error) is Unavailable and bool(error.hint)
 
 
 def _not_learnt(failure: Failure) -> None:
@@ -347,7 +355,7 @@ class LeaderCaller:
                     answer = await connection.call(request, each)
                 except DFSError as error:
                     self._connections.failed(connection, address, error)
-                    at_once = attempts.failed(address, error)
+                    at_once = attempts.failed(address, error, is_cut_short=each < timeout)
                 else:
                     if not anyone:
                         self._answered(request, answer, connection, address)

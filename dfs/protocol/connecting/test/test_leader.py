@@ -7,6 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import TCP4ServerEndpoint
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connecting.leader import LEARN_INTERVAL, MAX_HINTS, Attempts, LeaderCaller, Route
@@ -89,6 +90,13 @@ class FindingTests(CallerCase):
         """Without hints every node is asked in turn."""
         self.lead(2, hint=False)
         self.assertEqual(self.call(), Lease(2))
+
+    def test_last_try_is_cut_short(self) -> None:
+        """A slow leader's reason is told, although the patience ended before its last answer."""
+        lack = Unavailable("the disks are full", hint="try again")
+        self.services[0].answer = lambda _: deferLater(self.nodes[0].reactor, 3.0, fail, lack)
+        error = self.assertRaises(Unavailable, self.call, patience=5.0)
+        self.assertEqual((error.message, self.asked()[0]), ("the disks are full (after 5 s)", 2))
 
     def test_fail_over(self) -> None:
         """When the leader dies the next one is found, though the old one is still named for a while."""
