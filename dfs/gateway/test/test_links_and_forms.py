@@ -3,6 +3,8 @@
 from random import Random
 from types import SimpleNamespace
 
+from attrs import evolve
+
 from dfs.gateway.s3.forms.data import MAX_FIELDS
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
@@ -192,7 +194,7 @@ class ChosenKeyTests(GatewayCase):
         key = services.machine.accounts.by_chosen["my-app"]
         self.assertNotIn(b"secret", key.sealed_chosen)
         ring = SimpleNamespace(secrets={**services.keys.secrets, 99: bytes(32)}, current=99)
-        accounts = SimpleNamespace(by_chosen={})
+        accounts = evolve(services.machine.accounts, by_chosen={})
         keys = UserKeys(SimpleNamespace(keys=ring, machine=SimpleNamespace(accounts=accounts)))
         accounts.by_chosen["my-app"] = resealed = keys.resealed(key)
         self.assertNotEqual(resealed.sealed_chosen, key.sealed_chosen)
