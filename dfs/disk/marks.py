@@ -18,7 +18,7 @@ LOG_SEGMENT = 8 * MIB
 """The Raft log grows by so much at a time."""
 
 LONGEST_BACKLOG = 1024 * MIB
-"""The leader keeps at most so much log for a member that is away."""
+"""At most so much log is kept for a member that is away, or for the newest backup."""
 
 LOG_MARK = 8 * MIB
 """The tables cannot wait for space, and the log can.  So it leaves this much to the entries that it holds already."""

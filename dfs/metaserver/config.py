@@ -43,6 +43,7 @@ class MetaConfig:
     :ivar store: the engine of the tables: auto, berkeleydb, sqlite, semidbm, memory.
     :ivar convert_above: records; more than these outgrow semidbm, unless ``store`` names it.
     :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.
+    :ivar is_backed_up: backups are made when they are due, so the log is kept back to the newest.
     :ivar tick: of Raft; the other times of Raft are in ticks.
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
     :ivar jobs_per_answer: jobs that ride on one heartbeat answer at most.
@@ -62,6 +63,7 @@ class MetaConfig:
     convert_above: int = 50_000
     write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)
     lowers_quorum: bool = False
+    is_backed_up: bool = False
     heartbeat_interval: float = from_setting(options.HEARTBEAT_INTERVAL)
     suspect_after: float = from_setting(options.SUSPECT_AFTER)
     dead_after: float = from_setting(options.DEAD_AFTER)

@@ -6,7 +6,7 @@ has proven the new ones.
 
 If there is no such source, the tables stay where they are.  The start reads all of them, because the error may have
 been a passing one.  If they fail again, it writes the reason into DAMAGED, and no later start opens them.
-`dfs serve --recover` then gives the member the tables of a backup, if its log has all that came after them.
+`dfs serve` then gives the member the tables of a backup, if its log has all that came after them.
 
 Everything here blocks.
 """
@@ -31,6 +31,8 @@ _log = Logger()
 
 DAMAGED = "DAMAGED"
 ASIDE = "tables.damaged"
+REPLAYS = "tables.replays"
+MOST_REPLAYS, WEEK = 3, 7 * 86_400
 MAX_REASON = 1000
 SLICE = 1000
 
@@ -60,6 +62,31 @@ def note_damage(disk: IDisk, folder: str, verdict: str = "") -> None:
 
 def is_marked(disk: IDisk, folder: str) -> bool:
     return bool(disk.exists(f"{folder}/tables/{DAMAGED}"))
+
+
+def was_damaged(disk: IDisk, folder: str) -> bool:
+    """Whether a member has found damage, and has no proven tables since."""
+    return is_marked(disk, folder) or bool(disk.exists(f"{folder}/{ASIDE}"))
+
+
+def recent_replays(disk: IDisk, folder: str, now: float) -> list[int]:
+    """The wall times within a week of ``now`` at which :func:`note_replay` was called.  Raises DiskError."""
+    if not disk.exists(f"{folder}/{REPLAYS}"):
+        return []
+    with closing(disk.open(f"{folder}/{REPLAYS}", writable=False)) as file:
+        content = file.pread(8 * MOST_REPLAYS, 0)
+    times = (int.from_bytes(content[at : at + 8], "big", signed=True) for at in range(0, len(content), 8))
+    return [each for each in times if abs(now - each) < WEEK]
+
+
+def note_replay(disk: IDisk, folder: str, now: float) -> None:
+    """Record that `dfs serve` gives the member the tables of a backup by itself.  Raises DiskError."""
+    times = [*recent_replays(disk, folder, now), int(now)][-MOST_REPLAYS:]
+    with closing(disk.open(f"{folder}/{REPLAYS}", create=True)) as file:
+        file.pwrite([each.to_bytes(8, "big", signed=True) for each in times], 0)
+        file.truncate(8 * len(times))
+        file.sync()
+    disk.sync_folder(folder)
 
 
 def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
@@ -96,10 +123,10 @@ def take_tables(disk: IDisk, folder: str, draft: str) -> None:
     member has these tables, or still none.  Raises DiskError."""
     lock = disk.lock(f"{folder}/LOCK")
     try:
-        if is_marked(disk, folder):
+        if is_marked(disk, folder) and not disk.exists(f"{folder}/{ASIDE}"):
             _set_aside(disk, folder)
-        elif disk.exists(f"{folder}/tables"):  # they have waited for a snapshot
-            disk.rename(f"{folder}/tables", f"{draft}/tables.empty")
+        elif disk.exists(f"{folder}/tables"):  # they have waited for a snapshot, or failed before they were proven
+            disk.rename(f"{folder}/tables", f"{draft}/tables.unproven")
         disk.rename(f"{draft}/tables", f"{folder}/tables")
         disk.sync_folder(folder)
         disk.sync_folder(draft)
@@ -148,7 +175,7 @@ def _open_if_sound(config: MetaConfig, disk: IDisk) -> MetadataMachine:
 
 def has_tables(disk: IDisk, folder: str) -> bool:
     """Whether a stopped member has its tables, or can make them from its log.  Raises DiskError, RaftError."""
-    if not (is_marked(disk, folder) or disk.exists(f"{folder}/{ASIDE}")):
+    if not was_damaged(disk, folder):
         return True
     lock = disk.lock(f"{folder}/LOCK")  # a start may be reading them
     try:

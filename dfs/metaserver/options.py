@@ -107,6 +107,7 @@ class Options(DaemonOptions):
             peers=peers,
             join=join,
             invitations=bool(self["invitations"]),
+            is_backed_up=bool(self["invitations"]),  # by `dfs serve`
             lowers_quorum=bool(self["invitations"]) and settings.chosen(WRITE_QUORUM) is None,  # under `dfs serve`
             advertise=str(parse_address(advertise)),
             listen=self["listen"] or everywhere(parse_address(advertise)),

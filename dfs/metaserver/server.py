@@ -26,6 +26,7 @@ from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
 from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.backup_log import BackupLog
 from dfs.metaserver.cluster.clock import MAX_LAG_MS, Timekeeper
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
@@ -138,6 +139,7 @@ class MetaServer(Service):
             self._transport,
             self._raft_failed,
             lane,
+            BackupLog(machine, self._disk_space) if config.is_backed_up else None,
         )
         services = self._services(machine, raft)
         self._service = service = MetaService(services, self._transport, raft, self._audit, self.rings)

@@ -40,8 +40,8 @@ class FolderGone(Exception):
 
 
 NO_COPY = (
-    "no other member has the tables, and nothing was deleted. `dfs serve --recover` with all disks loads their latest "
-    "backup; without `dfs serve`, see doc/recovery.md"
+    "no other member has the tables, and nothing was deleted. `dfs serve` makes them anew from their backup, or asks "
+    "for `dfs serve --recover` if that may lose changes; without `dfs serve`, see doc/recovery.md"
 )
 
 #: First match wins: the class, and what to do about it.

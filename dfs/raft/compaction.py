@@ -4,6 +4,7 @@ Of what is durable in the state machine, the log keeps:
 
 - its last ``trailing_length`` bytes, so that any new leader can feed a member that is a little behind;
 - on the leader, what a lagging or absent member needs, up to :attr:`Compactor.backlog` bytes;
+- on every member, what follows the newest backup of the state machine, as far as :class:`IBackupLog` allows;
 - whatever a snapshot transfer will need, however long that takes.
 
 It keeps no more, because a start reads the whole log.  A log that falls idle gets a commit marker, so that damage to
@@ -13,7 +14,7 @@ its last entries is seen.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -32,10 +33,24 @@ IDLE_TIME = 1.0
 """Seconds without a new commit after which the log is idle."""
 
 
+class IBackupLog(Protocol):
+    """What the log keeps, so that a lost state machine can be made anew from its backup."""
+
+    def index(self) -> int:
+        """The last entry that the newest backup covers; 0 without one.  Called on the lane of the state machine."""
+
+    def most_length(self) -> int:
+        """How many bytes of log may stay for it now."""
+
+    def due_length(self) -> int:
+        """After how many bytes of log a new backup is wanted."""
+
+
 class Compactor:
     """Decides when the log is compacted.  Used on the reactor thread.
 
     :ivar backlog: tells how many bytes of log the disk can spare for lagging members.
+    :ivar backup: None if nobody makes backups.
     """
 
     def __init__(
@@ -56,6 +71,9 @@ class Compactor:
         self._applier = applier
         self._sender = sender
         self.backlog: Callable[[], int] = int
+        self.backup: IBackupLog | None = None
+        self._allowed = 0  # bytes, at the last compaction; 0 if that kept nothing for the backup
+        self._stale_index = 0
         self._config = config
         self._seconds = seconds
         self._failed = failed
@@ -78,6 +96,13 @@ class Compactor:
         self._durable_index = max(self._durable_index, index)
         self._boundary = max(self._boundary, index)
 
+    @property
+    def reach(self) -> tuple[int, int]:
+        """See RaftNode.reach."""
+        if self.backup is None:
+            return 0, 0
+        return self._boundary, self._stale_index if self._stale_index > self._boundary else 0
+
     def tick(self) -> None:
         """Sync, compact or mark if it is time."""
         now = self._seconds()
@@ -90,6 +115,8 @@ class Compactor:
         due = now - self._synced_at >= interval or now - self._applied_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
             self._begin(has_room=True)
+        elif self._allowed and self.backup and not self._busy and self.backup.most_length() < self._allowed // 2:
+            self._begin(has_room=True)  # another program fills the disk of an idle member
 
     def disk_full(self) -> None:
         """The log has no room: sync the state machine, and compact all that may go."""
@@ -98,7 +125,7 @@ class Compactor:
 
     def _begin(self, has_room: bool) -> None:
         self._busy = True
-        self._applied_since = 0
+        self._applied_since = self._allowed = 0
         self._synced_at = self._seconds()
         self._watch(Deferred.fromCoroutine(self._sync_and_compact(has_room)))
 
@@ -120,13 +147,19 @@ class Compactor:
 
     async def _last_unneeded(self) -> int:
         """Apart from transfers in progress."""
-        config = self._config
+        config, backup = self._config, self.backup
+        backed_up: int = await self._applier.run(backup.index) if backup and not self._lane.stopped else 0
         if self._lane.stopped:
             return 0
         spared = self.backlog() if self._core.lagging_from() <= self._durable_index else 0
-        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, spared)
-        trailing, backlog = ends
+        lengths = (backup.most_length(), max(backup.due_length(), config.trailing_length)) if backup else ()
+        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, spared, *lengths)
+        trailing, backlog = ends[:2]
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
+        if lengths:
+            oldest, self._stale_index = ends[2:]
+            if (unneeded := max(oldest, backed_up - 1)) < index:  # the backup's last entry proves that it fits the log
+                index, self._allowed = unneeded, lengths[0]
         if config.trailing_entries is not None:
             index = max(index, self._durable_index - config.trailing_entries)
         parked = self._sender.parked_index

@@ -14,6 +14,7 @@ from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk
 from dfs.raft.codec import CodecError, decode_message
+from dfs.raft.compaction import IBackupLog
 from dfs.raft.config import NodeConfig
 from dfs.raft.core import RaftCore
 from dfs.raft.errors import RaftError, Stopped
@@ -59,6 +60,7 @@ class RaftNode:
     :param folder: where the log lives; made and founded if it is new.
     :param on_fatal: called once with the Failure that ended the node.
     :param apply_lane: the state machine's lane where its owner opened it on one, and stops it; None to make one.
+    :param backup: where the state machine is backed up, the log is kept back to that backup.
     """
 
     def __init__(
@@ -71,12 +73,13 @@ class RaftNode:
         transport: IRaftTransport,
         on_fatal: Callable[[Failure], None],
         apply_lane: ILane | None = None,
+        backup: IBackupLog | None = None,
     ) -> None:
         self.config = config
         self.identity: Identity | None = None
         self._runtime = runtime
         self._disk, self._folder = disk, folder
-        self._machine, self._given_lane = machine, apply_lane
+        self._machine, self._given_lane, self._backup = machine, apply_lane, backup
         self._transport, self._on_fatal = transport, on_fatal
         self._leadership, self._removal = Leadership(), Removal()
         self._running: RunLoop | None = None
@@ -108,6 +111,7 @@ class RaftNode:
             raise
         term, index = self._running.core.term, opened.applied.index
         _log.info("{node} starts in term {term} at entry {index}", node=name, term=term, index=index)
+        self._running.compactor.backup = self._backup
         self._running.start()
 
     @property
@@ -129,6 +133,12 @@ class RaftNode:
     def waited(self) -> float:
         """For how many seconds the present write of the log has waited for the disk."""
         return 0.0 if self._running is None else self._running.lane.outstanding()
+
+    @property
+    def reach(self) -> tuple[int, int]:
+        """Two entries.  A backup that ends at or before the first cannot be replayed.  One that ends at or before the
+        second keeps the log longer than is wanted.  Both are 0 where the log is not kept for backups."""
+        return (0, 0) if self._running is None else self._running.compactor.reach
 
     def allow_backlog(self, length: Callable[[], int]) -> None:
         """The log may grow to ``length()`` bytes for members that lag or are away, to spare them a snapshot."""

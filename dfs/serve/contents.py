@@ -17,6 +17,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.marks import LOG_MARK
+from dfs.metaserver.damaged_tables import was_damaged
 from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.security import sealing
 from dfs.protocol.security.ring import Ring
@@ -45,6 +46,7 @@ class FolderContents:
     :ivar problem: the end of a sentence that begins with the folder's path.
     :ivar damaged: the files of the record and of the key that cannot be used.
     :ivar has_metadata: the folder of a member is there.
+    :ivar has_damaged_tables: that member has found damage, and has no proven tables since.
     :ivar set_aside: the names of folders with metadata that the cluster went on without.
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar is_plain: its chunk server's folder was formatted without encryption.
@@ -59,6 +61,7 @@ class FolderContents:
     problem: str = ""
     damaged: tuple[str, ...] = ()
     has_metadata: bool = False
+    has_damaged_tables: bool = False
     set_aside: tuple[str, ...] = ()
     wants_recovery: bool = False
     is_sealed: bool = False
@@ -127,6 +130,7 @@ def _look_at_disk(
         key=_newest_key(folder, sound.values(), runtime),
         damaged=tuple(name for name in expected if name not in found and name not in sound),
         has_metadata=METADATA in names,
+        has_damaged_tables=METADATA in names and _has_damaged_tables(folder),
         set_aside=tuple(sorted(name for name in names if name.startswith(SET_ASIDE))),
         is_sealed=any(sealing.sealed_content(f"{root}/{name}", files) for name in sound),
         is_plain=_is_plain(folder),
@@ -169,6 +173,13 @@ def _newest_key(folder: Folder, found: Collection[bytes], runtime: Runtime) -> b
     rings = RingStore(runtime, folder.files, f"{folder.root}/{CHUNKS}", key)
     rings.load()
     return rings.keys.ring.encode()
+
+
+def _has_damaged_tables(folder: Folder) -> bool:
+    try:
+        return was_damaged(folder.files, f"{folder.root}/{METADATA}")
+    except DiskError:  # its member will say what is wrong
+        return False
 
 
 def _is_plain(folder: Folder) -> bool:

@@ -1,4 +1,4 @@
-"""`dfs serve --recover` with no member left: the steps of :mod:`dfs.serve.restore` on this machine's disks."""
+"""A recovery with no member or no tables left: the steps of :mod:`dfs.serve.restore` on this machine's disks."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None], 
     former = machine.notes.epoch
     least = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
     if (epoch := await restore.prepare(runtime, _cluster(machine), place, name, least, tell)) is None:
-        return f"the tables on {disk.path} are made anew from their backup and the log. No change is missing."
+        return _replayed(disk)
     if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
         tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
     if disk.record is None or machine.notes.epoch != former:
@@ -87,6 +87,28 @@ async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None], 
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
     return ""
+
+
+async def replay(
+    machine: Machine, runtime: Runtime, tell: Callable[[str], None], disk: Disk, elsewhere: tuple[str, ...]
+) -> str:
+    """Give the stopped member on this disk the tables of the backup, if its log goes on from there.
+
+    Returns what to tell the owner.  Raises CommandFailed.
+
+    :param elsewhere: addresses of the chunk servers of other machines.
+    """
+    if not (disk.is_present and disk.contents and disk.contents.folder):
+        raise CommandFailed(f"{disk.path} has gone just now")
+    if disk.contents.is_full:
+        raise CommandFailed(f"{disk.path} is too full for new ones")
+    cluster = restore.Cluster(machine.key, (*_cluster(machine).chunk_servers, *elsewhere))
+    await restore.replay(runtime, cluster, _place(machine, disk), tell)
+    return f"{_replayed(disk)} Check that disk."
+
+
+def _replayed(disk: Disk) -> str:
+    return f"the tables on {disk.path} are made anew from their backup and the log. No change is missing."
 
 
 async def _saved(machine: Machine, disk: Disk) -> None:

@@ -168,6 +168,51 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
     )
 
 
+async def replay_by_itself(
+    machine: Machine, servers: Servers, runtime: Runtime, elsewhere: tuple[str, ...], tell: Callable[[str], None]
+) -> str:
+    """If no member has tables, give one those of the backup.  Its log and its vote stay, so no change can be lost.
+
+    Returns what to tell the owner, or "" if tables are not what the cluster lacks.  Raises CommandFailed.
+
+    :param elsewhere: addresses of the chunk servers of other machines.
+    """
+    try:
+        views = await ask_all(runtime, list(machine.addresses), via=machine.login)
+    except DFSError:
+        views = []
+    if any(view.applied or epoch_of(view.term) > machine.notes.epoch for view in views):
+        return ""
+    others = [view for view in views if not machine.is_local(view.node) and epoch_of(view.term) == machine.notes.epoch]
+    failures = []
+    async with _members_stopped(servers, runtime):
+        survivors, _ = await _survivors(machine, runtime)
+        for each in _replayable(machine, survivors, others):
+            tell("no metadata member has sound tables; looking for their backup on the chunk servers")
+            try:
+                return await new_member.replay(machine, runtime, tell, each.disk, elsewhere)
+            except CommandFailed as failure:
+                failures.append(failure)
+    if failures:
+        raise failures[0]
+    return ""
+
+
+def _replayable(machine: Machine, survivors: list[Survivor], others: list[Status]) -> list[Survivor]:
+    """The voter with the longest log, and then those that can get the rest of it.
+
+    A minority gets no tables, because a restore would find files that its log lacks.  One of two has every change."""
+    current = [each for each in survivors if each.disk.record and machine.has_current_member(each.disk.record)]
+    if not current or any(each.has_tables for each in current):
+        return []
+    current.sort(key=lambda each: (each.end.term, each.end.index), reverse=True)
+    end, voters = current[0].end, current[0].end.configuration.voters
+    if len(voters) > 2 and _with_log(machine, current, others) is None:
+        return []
+    near = (each for each in current if each.end.term == end.term and each.end.index >= end.base)
+    return [each for each in near if each.name in voters]
+
+
 def _other_disk(machine: Machine, name: str, survivor: str) -> KnownDisk | None:
     return None if name == survivor else machine.notes.disks.get(disk_of(name))
 

@@ -8,14 +8,14 @@ A kill before the end of step 2 leaves no member, so the next recovery begins ag
 that step 3 is due, which may be repeated.
 
 If a member has lost only its tables, and its log reaches back to the backup, step 1 gives it the tables of the backup.
-Raft then replays the log, so the history stays the same and no further step is needed.
+Raft then replays the log, so the history stays the same and no further step is needed.  :func:`replay` does only that.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from posixpath import dirname
 
@@ -30,7 +30,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreError
 from dfs.metaserver.config import open_tables
-from dfs.metaserver.damaged_tables import take_tables
+from dfs.metaserver.damaged_tables import MOST_REPLAYS, note_replay, recent_replays, take_tables
 from dfs.metaserver.restored_folder import Held, Restored, RestoredFolder
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key
 from dfs.protocol.security.ring import Ring
@@ -127,6 +127,30 @@ async def prepare(
     return done.epoch
 
 
+async def replay(runtime: Runtime, cluster: Cluster, place: Place, tell: Callable[[str], None]) -> None:
+    """Step 1 only where the log goes on, so that nobody has to decide.  Chunk servers may be away, because any backup
+    that the log reaches back to gives the same tables.  Raises CommandFailed."""
+    search = Rebuild(runtime, Settings(cluster.key, (), cluster.chunk_servers, True, True, PATIENCE), lambda _: None)
+    try:
+        if len(await place.lane.run(recent_replays, place.disk, place.folder, runtime.wall_time())) >= MOST_REPLAYS:
+            raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
+        folder, wall_ms = await _load_newest(search, await search.find_backups(), cluster, place, tell)
+        if not await place.lane.run(_replay, folder, place, runtime.wall_time()):
+            outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
+            raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
+    except (CommandFailed, DFSError, DiskError, StoreError, RaftError) as error:
+        await search.close()
+        with suppress(DiskError):  # the first error says more, and the next try removes the draft
+            await place.lane.run(place.disk.remove_tree, place.draft)
+        raise CommandFailed(error.message if isinstance(error, CommandFailed | DFSError) else str(error)) from error
+    await search.close()
+
+
+def _replay(folder: RestoredFolder, place: Place, now: float) -> bool:
+    with closing(folder):
+        return _leave_to_the_log(folder, place, now)
+
+
 async def _load_newest(
     search: Rebuild, backups: Sequence[Candidate], cluster: Cluster, place: Place, tell: Callable[[str], None]
 ) -> tuple[RestoredFolder, int]:
@@ -162,11 +186,16 @@ async def _load_newest(
     return folder, 0
 
 
-def _leave_to_the_log(folder: RestoredFolder, place: Place) -> bool:
-    """Whether the log can go on from the backup.  The member then has its tables."""
+def _leave_to_the_log(folder: RestoredFolder, place: Place, unasked_at: float | None = None) -> bool:
+    """Whether the log can go on from the backup.  The member then has its tables.
+
+    :param unasked_at: the wall time, if no person has asked for this.
+    """
     if not can_replay(place.disk, f"{place.folder}/raft", folder.mark):
         return False
     folder.close()
+    if unasked_at is not None:
+        note_replay(place.disk, place.folder, unasked_at)
     take_tables(place.disk, place.folder, place.draft)
     return True
 

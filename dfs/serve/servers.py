@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from attrs import define, frozen
@@ -56,6 +57,7 @@ class Running:
 
     launcher: ILauncher
     wanted: Wanted
+    restarts: Counter[str]
     latest: Start | None = None
     kill_at: float | None = None
 
@@ -79,6 +81,7 @@ class Running:
 
     def start(self) -> None:
         wanted = self.wanted
+        self.restarts[self.name] += self.latest is not None
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
         self.latest = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
 
@@ -98,6 +101,8 @@ class Servers:
     """:ivar has_gateway: the gateway is held back until the steward has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
     :ivar dismissed: members that are stopped, so that their folders can be deleted.
+    :ivar restarts: how often each server has ended by itself and was started again, since this was cleared.
+    :ivar is_terse: an end that was told lately is not told again, because the owner knows its cause.
     :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
     :ivar ledger: there the gateway says which further gateway processes it wants.
     """
@@ -117,11 +122,19 @@ class Servers:
         self.has_gateway = False
         self.has_members = True
         self.dismissed: set[str] = set()
+        self.restarts: Counter[str] = Counter()
         self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
-        self._supervisor = Supervisor(runtime.reactor.seconds, tell)
+        self.is_terse = False
+        self._tell, self._told = tell, deque[str](maxlen=16)
+        self._supervisor = Supervisor(runtime.reactor.seconds, self._tell_end)
         self._running: dict[str, Running] = {}
         self._member_starts = self._other_starts = 0
         self._members: Mapping[str, str] = {}  # their addresses at the last round
+
+    def _tell_end(self, sentence: str) -> None:
+        if not (self.is_terse and sentence in self._told):
+            self._told.append(sentence)
+            self._tell(sentence)
 
     def restart_members(self) -> None:
         """A member reads the addresses of the others when it starts."""
@@ -165,7 +178,7 @@ class Servers:
             else:
                 running.stop(now)
         for name in [name for name in wanted if name not in self._running]:
-            self._running[name] = Running(self._launcher, wanted[name])
+            self._running[name] = Running(self._launcher, wanted[name], self.restarts)
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 

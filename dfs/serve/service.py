@@ -15,6 +15,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve import new_member, recover
+from dfs.serve.lost_tables import LostTables
 from dfs.serve.machine import Machine
 from dfs.serve.servers import Servers
 from dfs.serve.steward import Steward, View
@@ -46,6 +47,7 @@ class Service:
     ) -> None:
         self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
         self._steward = Steward(machine, servers, runtime, dead_after, tell)
+        self._lost_tables = LostTables(machine, servers, self._steward, runtime, tell)
         self._is_stopping = False
         self._is_announced = False
         self._trouble = self._outcome = ""  # what was last told of each
@@ -113,6 +115,7 @@ class Service:
                 self._note_trouble("" if steward.view else self._no_leader())
             except DFSError as error:
                 self._note_trouble(error.message if steward.status else self._no_leader())
+            await self._replace_lost_tables()
             await self._go_on_alone()
             await machine.remember_epoch()
             await announcer.save_login()
@@ -125,6 +128,16 @@ class Service:
             if view is not None and is_ready and not self._is_announced:
                 self._is_announced = await announcer.announce(steward, view)
             await pause(self._runtime.reactor, self._interval())
+
+    async def _replace_lost_tables(self) -> None:
+        lost, before = self._lost_tables, self._lost_tables.obstacle
+        if self._is_stopping or not await lost.tend():
+            return
+        self._worked_at = self._settled_at = self._runtime.reactor.seconds()
+        self._steward.wait_for_leader()
+        if lost.obstacle and lost.obstacle != before and not self._is_stopping:
+            self._trouble = self._no_leader()
+            self._tell(self._trouble)
 
     async def _go_on_alone(self) -> None:
         """Where that needs nobody's decision."""
@@ -186,6 +199,11 @@ class Service:
                 "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "
                 f"Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
             )
+        if obstacle := self._lost_tables.obstacle:
+            return (
+                f"nothing is served, because the tables of all members are damaged and cannot be replaced: "
+                f"{obstacle}. To go on, perhaps without the latest changes: {recovery}"
+            )
         if left_out := machine.left_out():
             flag = shlex.join(["--metadata", left_out[0]])
             return (
@@ -204,6 +222,8 @@ class Service:
                 f"{NOT_YET}, because the metadata on {', '.join(opening)} is still being opened. "
                 "After an upgrade that can take minutes; if it takes longer, check whether a disk hangs"
             )
+        if self._lost_tables.is_at_work:
+            return f"{NOT_YET}, because damaged tables are being checked or replaced"
         if not missing and status and not any(each["applied"] for each in status["meta"]) and status["term"]:
             return f"nothing is served, because the tables of all members are damaged. Load their backup: {recovery}"
         if not missing:

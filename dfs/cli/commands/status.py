@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 from collections.abc import Sequence
 from typing import Any
 
@@ -30,6 +31,10 @@ from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
+DAMAGED_TABLES = (
+    "the tables of the metadata on this disk are damaged. A running `dfs serve` replaces them by itself if that loses "
+    "no change. Otherwise its log says why not, and it waits for `dfs serve --recover`"
+)
 HOLDERS = ("files", "trash", "versions", "snapshots", "uploads", "other")
 CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.FAILED: "FAILED"}
 
@@ -247,13 +252,20 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
     return [word for flag, value in given.items() if value for word in (flag, value)]
 
 
+def _why_silent(disk: str) -> str:
+    from dfs.metaserver.damaged_tables import DAMAGED  # here, because they would delay every status
+    from dfs.serve.record import METADATA
+
+    return DAMAGED_TABLES if os.path.exists(os.path.join(disk, METADATA, "tables", DAMAGED)) else START_SERVE
+
+
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:
     login, cluster = folder_login(options, addresses), cluster_flags(options)
     try:
         seen = await look(runtime, addresses, login)
     except Unavailable as error:
         if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
-            raise Unavailable(error.message, START_SERVE) from error
+            raise Unavailable(error.message, _why_silent(options.dir)) from error
         raise
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
     health, document = judge(facts), seen.document()

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, MIB, Marks, MarksOf
+from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, LONGEST_BACKLOG, MIB, Marks, MarksOf
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -83,6 +83,13 @@ class DiskSpace:
         for_log, for_tables = self._raft.reserved, self._machine.reserved
         free = self._space.writable + self._held if for_log + for_tables < MIB else 0
         return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
+
+    @property
+    def spare_for_log(self) -> int:
+        """How long a log the disk can spare.  Nothing is given up before the first look at the disk."""
+        if self._space is None:
+            return LONGEST_BACKLOG
+        return self._marks(self._space.total, self.tables).backlog(self._space.writable, LONGEST_BACKLOG)
 
     def _backlog(self) -> int:
         space, tables = self._space, self.tables

@@ -89,7 +89,7 @@ class OwnTables:
         return bool(self._disk.exists(f"{folder}/{ASIDE}"))
 
     def start(self, raft: RaftNode) -> None:
-        self._raft = raft
+        self._raft, self._logged = raft, raft.status().last_index
         self._saved_at = self._runtime.reactor.seconds()
         self._scrub_from = self._saved_at + min(FIRST_SCRUB, self._config.scrub_period or FIRST_SCRUB)
         self._tell()
@@ -157,6 +157,8 @@ class OwnTables:
         if not (is_due or self._has_aside):
             return False
         status = self._raft.status()
+        if self._has_aside and status.applied_index < min(self._logged, status.last_index):
+            return False  # new tables are not proven before they have caught up with the log
         return status.leader is not None and not status.lacks_tables
 
     async def _scrub(self) -> None:

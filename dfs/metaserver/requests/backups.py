@@ -38,18 +38,21 @@ class BackupRequests:
     """Only the thread of the tables touches the reading.
 
     :param leading: the present leadership; raises NotLeader or Unavailable.
+    :param reach: tells RaftNode.reach.
     """
 
-    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+    def __init__(self, services: Services, leading: Callable[[], Leader], reach: Callable[[], tuple[int, int]]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
+        self._reach = reach
         self._reading: _Reading | None = None
         self._due: tuple[ref[Leader], float] | None = None  # who first said so, and when
 
     async def backups(self, request: m.GetBackups) -> m.Backups:
         leader, services = self._leading(), self._services
         wall_ms, key_number, time_ms = services.wall_ms(), services.keys.current, leader.now_ms()
+        reach = self._reach()
         found = await self._database.look(
-            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number, time_ms)
+            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number, time_ms, reach)
         )
         if not found.is_due:
             self._due = None

@@ -88,7 +88,7 @@ class MetaService:
             reserved,
             ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
             AtRestRequests(services, self.leading),
-            BackupRequests(services, self.leading),
+            BackupRequests(services, self.leading, lambda: raft.reach),
             DamageRequests(services, self.leading, self._leader),
             ExplainRequests(services, self.leading),
             FileRequests(services, self.leading, self._leader),

@@ -126,8 +126,9 @@ class StatusRequests:
         }
         if raft.lacks_tables:
             now[raft.node] = (
-                f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run. Only if all "
-                "have lost theirs, `dfs serve --recover` loads the latest backup"
+                f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run. If all have "
+                "lost theirs, `dfs serve` loads their backup. Where that may lose changes, its log says so, and it "
+                "waits for `dfs serve --recover`"
             )
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 

@@ -86,12 +86,27 @@ def lost(store: IKeyValueStore) -> tuple[FileId, ...]:
     )
 
 
-def describe(store: IKeyValueStore, changes: Changes, wall_ms: int, key_number: int, time_ms: int = 0) -> Backups:
+def newest_index(store: IKeyValueStore) -> int:
+    """The last entry of the log that the newest checked backup covers, or 0."""
+    checked = [row.checked for _, row in schema.BACKUPS.page(store, MOST_ROWS) if row.checked]
+    return checked[-1].moment.index if checked else 0
+
+
+def describe(
+    store: IKeyValueStore,
+    changes: Changes,
+    wall_ms: int,
+    key_number: int,
+    time_ms: int = 0,
+    reach: tuple[int, int] = (0, 0),
+) -> Backups:
     """The first backup is due once the cluster holds a chunk, and has run for an hour or was rebuilt.  One is
-    also due within a minute if another was lost, since that ends the lost one.
+    also due within a minute if another was lost, since that ends the lost one, or if the log has grown long.  A log
+    that does not reach back to the newest backup counts as a change.
 
     :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
     :param time_ms: cluster time, if it is later than that of the tables.
+    :param reach: see RaftNode.reach.
     """
     head, rows = queries.head(store), schema.BACKUPS.page(store, MOST_ROWS)
     assert head is not None
@@ -99,13 +114,15 @@ def describe(store: IKeyValueStore, changes: Changes, wall_ms: int, key_number: 
     files = {file_id: queries.readable_file(store, file_id) for file_id, _ in rows}
     has_files = head.chunks > sum(file.count for file in files.values())
     count, checked = sum(row.counts for _, row in rows), [row.checked for _, row in rows if row.checked]
+    outrun, stale = reach
     if not checked:
         is_time = time_ms >= HOUR_MS or schema.REBUILD.get(store) is not None
-        return Backups(count, None, 0, False, has_files and is_time, has_files)
+        return Backups(count, None, 0, False, stale > 0 or (is_time and (has_files or outrun > 0)), has_files)
     newest = checked[-1]
     moment = newest.moment
     is_urgent = changes.urgent > moment.index or moment.key_number != key_number or bool(lost(store))
     is_current = changes.index <= moment.index and not is_urgent
+    is_urgent |= moment.index <= stale
     interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENCY if is_urgent else 1)
-    is_due = not is_current and time_ms - moment.time_ms >= interval
+    is_due = (not is_current or moment.index <= max(reach)) and time_ms - moment.time_ms >= interval
     return Backups(count, max(0, wall_ms - moment.wall_ms), files[newest.file_id].size, is_current, is_due, has_files)

@@ -96,6 +96,7 @@ def _member(
         invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
         cluster_key=key, store="memory", protect=True, keep_deleted=7 * 86_400.0, tick=TICK, election_ticks=10,
         heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
+        is_backed_up=True,
     )  # fmt: skip
     server = MetaServer(config, evolve(runtime, neighbours=neighbours), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`

@@ -31,7 +31,7 @@ def keep_reserve(self, original=disk_space.DiskSpace._keep_reserve):
     return original(self)
 
 def raft(self, original=MetaConfig.raft):
-    return original(evolve(self, trailing_entries=1, sync_interval=0.2, segment_length=4096))
+    return evolve(original(self), trailing_entries=1, trailing_length=0, sync_interval=0.2, segment_length=4096)
 
 disk_space.DiskSpace._keep_reserve, MetaConfig.raft = keep_reserve, raft
 own_tables.HANG_CPU, host.FROZEN_AFTER, daemon.end_process.__defaults__ = 0.3, 3.0, (1.0, None)
@@ -42,11 +42,11 @@ NAMES = [f"name-{number}" for number in range(1000, 1400)]
 
 
 class DamagedTablesTests(ServeCase):
-    def serve_patched(self, disks, *flags):
+    def serve_patched(self, disks, *flags, script=PATCHED):
         """With a short log, so that tables cannot be made from it."""
         self.dir = disks[0]
         words = ["--address", self.address(1), "--name", "m1", "--any-folder", *flags, *disks]
-        return self.start(words, before=[sys.executable, "-c", PATCHED])
+        return self.start(words, before=[sys.executable, "-c", script])
 
     def store_files(self):
         files = Path(self.folder, "files")
@@ -115,20 +115,21 @@ class DamagedTablesTests(ServeCase):
         self.assertEqual([Path(disk, METADATA, ASIDE).exists() for disk in disks], [True, False, False])
 
     def test_only_member(self):
-        """It serves nothing and names the command, which loads the backup and keeps the damaged folder (S82)."""
+        """`dfs serve` loads the backup and replays the log, which was kept for that, without any command (S82)."""
         self.environment["DFS_SCRUB_PERIOD"] = "1"
-        disks = self.disks("a")
-        served = self.serving(self.serve_patched(disks))
+        disks, script = self.disks("a"), PATCHED.replace("trailing_entries=1,", "")
+        served = self.serving(self.serve_patched(disks, script=script))
         self.store_files()
         self.dfs("meta", "backup")
+        self.dfs("sync", str(Path(self.folder, "files")), "dfs:later")
+        self.until(lambda: not Path(disks[0], METADATA, "raft", f"log-{1:016}").exists(), "a compaction")
         served.stop()
         self.zero_a_page(disks[0])
-        served = self.serve_patched(disks)
-        self.until(lambda: "`dfs serve --recover`" in served.errors, "the advice")
-        answer = self.run_dfs("serve", "--recover", "--address", self.address(1), "--any-folder", *disks)
-        self.assertIn(b"restored from its backup", answer.stdout + answer.stderr)
+        served = self.serve_patched(disks, script=script)
+        self.until(lambda: "No change is missing" in served.errors, "the new tables")
+        self.assertEqual(self.dfs("ls", "later/").count("name-"), len(NAMES))
         self.assertEqual(self.listed(), NAMES)
-        self.assertTrue(list(Path(disks[0]).glob("*/tables/DAMAGED")))
+        self.until(lambda: not Path(disks[0], METADATA, ASIDE).exists(), "the end of the damaged tables")
 
     def test_twistd_starts_itself_again(self):
         """Nothing else supervises it.  It keeps its pid and its pid file, and loses the spinning thread (S81)."""
@@ -136,7 +137,7 @@ class DamagedTablesTests(ServeCase):
         key.write_bytes(key_file_text(new_cluster_key(lambda length: bytes(range(length)))))
         words = ["-n", "--pidfile=pid", "--logfile=log", "dfs-meta", "--data=data", "--key-file=key", "--node-id=one"]
         words += [f"--peers=one={self.address(1)}:7001", f"--listen=tcp:7001:interface={self.address(1)}"]
-        script = PATCHED.replace("trailing_entries=1,", "")
+        script = PATCHED.replace("trailing_entries=1, trailing_length=0,", "")
         command = [sys.executable, "-c", script, "", "", "twisted.scripts.twistd", *words]
         process = subprocess.Popen(command, cwd=self.folder, env=self.environment)
         self.addCleanup(end, process)

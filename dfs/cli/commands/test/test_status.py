@@ -120,6 +120,9 @@ class StatusTests(SynchronousTestCase):
             asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
             hint = self.assertRaises(Unavailable, self.do, asking).hint
             self.assertEqual((hint.startswith(START_SERVE), "--meta" in hint), (True, not words))
+        os.makedirs(os.path.join(disk, "metadata", "tables", "DAMAGED"))
+        asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
+        self.assertIn("`dfs serve --recover`", self.assertRaises(Unavailable, self.do, asking).hint)
 
     def test_failed_disk(self) -> None:
         """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""

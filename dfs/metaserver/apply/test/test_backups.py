@@ -23,10 +23,10 @@ class BackupTests(SynchronousTestCase):
         self.bench.upgrade()
         self.bench.nodes(3)
 
-    def is_due(self, time_ms: int, changed: int = 0, key_number: int = 0) -> bool:
+    def is_due(self, time_ms: int, changed: int = 0, key_number: int = 0, reach: tuple[int, int] = (0, 0)) -> bool:
         store, head = self.bench.machine.store, evolve(self.bench.machine.head, time_ms=time_ms)
         store.apply(Batch({schema.HEAD.letter: schema.HEAD.codec.encode(head)}))
-        return backups.describe(store, Changes(changed), 0, key_number).is_due
+        return backups.describe(store, Changes(changed), 0, key_number, reach=reach).is_due
 
     def back_up(self, length: int) -> None:
         file_id = self.bench.store_file(f"backup of {length}").file_id
@@ -46,6 +46,13 @@ class BackupTests(SynchronousTestCase):
         self.assertFalse(self.is_due(1000 * HOUR_MS, 100))
         self.back_up(5 * HOURLY_LENGTH)
         self.assertEqual([self.is_due(4 * HOUR_MS, 101), self.is_due(5 * HOUR_MS, 101)], [False, True])
+
+    def test_log(self) -> None:
+        """A long log makes a backup due within a minute, and one that does not reach back to it within an hour."""
+        self.assertEqual([self.is_due(0, reach=(0, 5)), self.is_due(HOUR_MS, reach=(5, 0))], [True, True])
+        self.back_up(1000)
+        self.assertEqual([self.is_due(60_000, reach=each) for each in ((99, 100), (100, 0))], [True, False])
+        self.assertEqual([self.is_due(HOUR_MS, reach=each) for each in ((100, 0), (98, 99))], [True, False])
 
     def test_new_key(self) -> None:
         """A rotation of the cluster's key makes a backup due within a minute."""

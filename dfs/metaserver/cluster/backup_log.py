@@ -1,0 +1,30 @@
+"""How much of its log a member keeps for the sake of the newest backup (doc/adr/damaged-tables.md)."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.disk.marks import MIB
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.cluster.disk_space import DiskSpace
+from dfs.metaserver.tables import backups
+
+DUE_LENGTH = 32 * MIB
+"""So much log makes a backup due.  Longer tables wait for their own length, because their backup costs more."""
+
+
+@frozen
+class BackupLog:
+    """See :class:`dfs.raft.compaction.IBackupLog`."""
+
+    _machine: MetadataMachine
+    _disk_space: DiskSpace
+
+    def index(self) -> int:
+        return backups.newest_index(self._machine.store)
+
+    def most_length(self) -> int:
+        return self._disk_space.spare_for_log
+
+    def due_length(self) -> int:
+        return min(self.most_length() // 2, max(DUE_LENGTH, self._disk_space.tables))

@@ -1,0 +1,99 @@
+"""When `dfs serve` replays the log onto the backup by itself, because no member has tables.
+
+See doc/adr/damaged-tables.md.  The work is that of `--recover`, without the steps that can lose a change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.protocol.values import NodeState
+from dfs.runtime.errors import CommandFailed
+from dfs.runtime.interfaces import Runtime
+from dfs.serve import recover
+from dfs.serve.machine import Machine
+from dfs.serve.servers import Servers
+from dfs.serve.steward import Steward, host_of
+
+PATIENCE = 3.0
+"""Seconds in which a member that has tables may still answer."""
+
+FIRST_DELAY, LONGEST_DELAY = 30.0, 86_400.0
+"""Seconds until the next try.  They double, because each try lists all replicas."""
+
+
+class LostTables:
+    """:ivar obstacle: why the last try has failed, or ""."""
+
+    def __init__(
+        self, machine: Machine, servers: Servers, steward: Steward, runtime: Runtime, tell: Callable[[str], None]
+    ) -> None:
+        self._machine, self._servers, self._steward, self._runtime = machine, servers, steward, runtime
+        self._tell = tell
+        self.obstacle = ""
+        self._told: set[str] = set()
+        self._elsewhere: tuple[str, ...] = ()  # the chunk servers of other machines, as the last leader knew them
+        self._tried_with: frozenset[str] = frozenset()
+        self._not_before: float | None = None
+        self._delay = FIRST_DELAY
+        self._may_help = True
+
+    @property
+    def is_at_work(self) -> bool:
+        """Whether all members here have found damage, and waiting may still bring the service back."""
+        return self._may_help and set(self._damaged().values()) == {True}
+
+    async def tend(self) -> bool:
+        """Call it after each round of the steward.  Returns whether it has made a try."""
+        machine, view, clock = self._machine, self._steward.view, self._runtime.reactor
+        if view is not None:
+            alive = (node.address for node in view.nodes.values() if node.state is not NodeState.DEAD)
+            self._elsewhere = tuple(address for address in alive if host_of(address) != machine.host)
+            self._servers.restarts.clear()
+            self._forget(may_help=True)
+            return False
+        members = self._steward.status["meta"] if self._steward.status else []
+        answering = {each["name"] for each in members if each["role"] != "unreachable"}
+        if any(each["applied"] for each in members):
+            self._forget(may_help=False)
+            return False
+        damaged, servers = self._damaged(), self._servers
+        silent = damaged.keys() - answering
+        is_opening = any(not servers.last_words(name) and servers.restarts[name] < 2 for name in silent)
+        if is_opening or not any(damaged.values()):
+            return False
+        there = frozenset((*answering, *(record.name for disk, record in machine.in_use() if disk.is_present)))
+        if self._not_before is None or not there <= self._tried_with:
+            self._not_before, self._tried_with = clock.seconds() + PATIENCE, self._tried_with | there
+        if clock.seconds() < self._not_before:
+            return False
+        try:
+            done = await recover.replay_by_itself(machine, self._servers, self._runtime, self._elsewhere, self._once)
+            self.obstacle, self._may_help = "", bool(done)
+            if done:
+                self._tell(done)
+        except CommandFailed as failure:
+            self.obstacle = failure.message
+        self._servers.is_terse = True
+        self._servers.restarts.clear()
+        self._not_before, self._delay = clock.seconds() + self._delay, min(LONGEST_DELAY, 2 * self._delay)
+        return True
+
+    def _damaged(self) -> dict[str, bool]:
+        """For each member that can run here, whether it has found damage."""
+        machine = self._machine
+        return {
+            record.member: disk.contents.has_damaged_tables
+            for disk, record in machine.in_use()
+            if disk.contents and disk.is_present and not disk.problem and machine.has_current_member(record)
+        }
+
+    def _once(self, sentence: str) -> None:
+        if sentence not in self._told:
+            self._told.add(sentence)
+            self._tell(sentence)
+
+    def _forget(self, may_help: bool) -> None:
+        self.obstacle, self._not_before, self._delay, self._tried_with = "", None, FIRST_DELAY, frozenset()
+        self._may_help, self._servers.is_terse = may_help, False
+        self._told.clear()

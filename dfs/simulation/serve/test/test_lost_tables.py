@@ -1,0 +1,181 @@
+"""No member has sound tables, and `dfs serve` makes them anew by itself (S82)."""
+
+from attrs import evolve
+
+from dfs.metaserver.cluster import backup_log, disk_space
+from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MOST_REPLAYS, WEEK, note_damage
+from dfs.protocol.messages import ProblemKind
+from dfs.serve import restore
+from dfs.serve.record import METADATA
+from dfs.simulation.cluster.disk_view import peek
+from dfs.simulation.faults.tables import fail_a_check
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+
+FOLDER, SEGMENT = f"{ROOT}/{METADATA}", 4096
+FILES = {"files/renamed": b"content"}
+
+
+class LostTablesTests(ServeCase):
+    def backed_up(self, disks, *others):
+        """The logs lack their first entries, and only the backup keeps the last segments.  A file was renamed since."""
+        raft, short = MetaConfig.raft, {"trailing_length": 0, "segment_length": SEGMENT, "sync_interval": 1.0}
+        self.patch(MetaConfig, "raft", lambda self: evolve(raft(self), **short))
+        self.nas = self.machine(disks)
+        for count in others:
+            self.do(self.owner.add_machine(count))
+            self.wait()
+        self.ask(lambda client: client.backups.make())
+        self.ask(lambda client: client.rename("files/0", "files/renamed"))
+        self.write_segments()
+        return self.nas
+
+    def write_segments(self):
+        async def rename(client):
+            for _ in range(12):
+                await client.rename("files/renamed", f"files/{'x' * 900}")
+                await client.rename(f"files/{'x' * 900}", "files/renamed")
+
+        self.ask(rename)
+        self.wait(3.0)
+
+    def damage(self, reason="a page fails its check"):
+        """All members find it at once, while they run."""
+        for machine in self.owner.machines:
+            for path in filter(machine.is_mounted, machine.drives):
+                if machine.drives[path].files.exists(FOLDER):
+                    note_damage(machine.drives[path].files, FOLDER, reason)
+            for start, node in machine.launcher.running.values():
+                if start.name in machine.state.notes.members and node.up:
+                    fail_a_check(node)
+
+    def told(self, words):
+        return sum(words in sentence for sentence in self.nas.told)
+
+    def segments(self):
+        return sum(name.startswith("log-") for name in self.nas.drives[ONE].files.list_folder(f"{FOLDER}/raft"))
+
+    def check_whole(self):
+        self.assertEqual((self.ask(self.owner.read_all), self.kept(self.nas)), (FILES, []))
+
+    def check_heals(self, disks):
+        nas = self.backed_up(disks)
+        self.damage()
+        self.wait(40.0)
+        self.check_whole()
+        self.assertTrue(nas.drives[ONE].files.exists(f"{FOLDER}/{ASIDE}"))
+        self.assertIn(ProblemKind.METADATA_DAMAGED, [each.kind for each in self.do(self.owner.health()).problems])
+        self.wait(70.0)
+        self.assertFalse(any(drive.files.exists(f"{FOLDER}/{ASIDE}") for drive in nas.drives.values()))
+        self.assertEqual((self.told("No change is missing"), self.told("--recover /")), (1, 0))
+        self.assertEqual(nas.state.notes.epoch, 0)
+        self.store()
+
+    def test_only_member(self):
+        """No change is lost, the owner is told once, and the damaged tables stay until a scrub has passed (S82)."""
+        self.check_heals(1)
+
+    def test_two_members(self):
+        """The same with two disks (S82)."""
+        self.check_heals(2)
+
+    def test_three_machines(self):
+        """No machine has a majority of the logs (S82)."""
+        self.backed_up(1, 1, 1)
+        self.damage()
+        self.wait(90.0)
+        self.check_whole()
+
+    def test_other_disk_is_dead(self):
+        """One of two members has every change, so it gets tables and then goes on alone (S82)."""
+        self.backed_up(2).pull(TWO)
+        self.damage()
+        self.wait(90.0)
+        self.check_whole()
+
+    def test_minority_waits(self):
+        """One of three gets no tables until a second one is back (S82)."""
+        nas = self.backed_up(3)
+        self.damage()
+        self.boot(nas, THREE)
+        self.wait(100.0)
+        self.assertEqual((self.told("made anew"), self.told("too few metadata members")), (0, 1))
+        nas.mount(ONE)
+        self.wait()
+        self.check_whole()
+
+    def test_log_is_outrun(self):
+        """The log has a bound.  Beyond it nothing is changed, and the owner is told once what to type (S82)."""
+        self.patch(disk_space, "LONGEST_BACKLOG", SEGMENT)
+        self.patch(backup_log.BackupLog, "due_length", lambda _: 1 << 30)
+        nas = self.backed_up(1)
+        self.damage()
+        self.wait(200.0)
+        self.assertFalse(self.is_serving())
+        self.assertRegex(nas.told[-1], "the log does not reach back .* dfs serve --recover /mnt/1")
+        self.assertEqual((self.told("does not reach back"), self.told("looking for")), (1, 1))
+        files = nas.drives[ONE].files
+        self.assertTrue(files.exists(f"{FOLDER}/tables/{DAMAGED}"))
+        self.assertFalse(files.exists(f"{FOLDER}.restoring"))
+        self.recover(nas)
+        self.assertEqual(self.told("restored from its backup"), 1)
+
+    def test_again_and_again(self):
+        """It stops after three times, also over a restart, and keeps the first tables.  A week later it goes on."""
+        nas = self.backed_up(1)
+        for number in range(MOST_REPLAYS + 1):
+            self.check_whole()
+            self.damage(f"damage {number}")
+            self.boot(nas, ONE)
+        self.assertFalse(self.is_serving())
+        self.assertIn("3 times in a week", nas.told[-1])
+        self.assertEqual(peek(nas.drives[ONE].files, f"{FOLDER}/{ASIDE}/{DAMAGED}"), b"damage 0")
+        nas.host.wall_offset = WEEK
+        self.boot(nas, ONE)
+        self.check_whole()
+
+    def test_power_cuts(self):
+        """At each step of the exchange of the tables.  The next start goes on by itself (S82)."""
+        nas, take, steps, done = self.backed_up(1), restore.take_tables, [], []
+        self.patch(restore, "MOST_REPLAYS", 100)
+
+        def cut_short(disk, *folders):
+            if not steps:
+                return take(disk, *folders)
+            disk.crash_at(steps.pop())
+            take(disk, *folders)
+            disk.crash_at(None)
+            return done.append(True)
+
+        self.patch(restore, "take_tables", cut_short)
+        for step in range(1, 40):
+            steps.append(step)
+            nas.drives[ONE].files.remove_tree(f"{FOLDER}/{ASIDE}")
+            self.damage()
+            self.boot(nas, ONE)
+            self.boot(nas, ONE)
+            self.check_whole()
+            if done:
+                break
+        self.assertEqual((done, step > 5), ([True], True))
+
+    def test_long_log_causes_a_backup(self):
+        """It does not wait for the hour, and then the log is short again.  No further backup follows."""
+        self.patch(backup_log, "DUE_LENGTH", SEGMENT)
+        self.backed_up(1)
+        for _ in range(3):
+            self.write_segments()
+        self.assertGreater(self.segments(), 10)
+        self.wait(200.0)
+        self.assertTrue(100_000 < self.ask(lambda client: client.backups.state()).age_ms < 200_000)
+        self.assertLessEqual(self.segments(), 2)
+
+    def test_log_yields_to_a_filling_disk(self):
+        """It goes before the owner is warned, also if nothing is being written."""
+        files = self.backed_up(1).drives[ONE].files
+        self.wait(100.0)
+        self.assertGreater(self.segments(), 3)
+        files.fill(files.capacity // 10)
+        self.wait(3.0)
+        self.assertEqual(self.segments(), 1)
