@@ -43,7 +43,8 @@ class IBackupLog(Protocol):
         """How many bytes of log may stay for it now."""
 
     def due_length(self) -> int:
-        """After how many bytes of log a new backup is wanted."""
+        """After how many bytes of log a new backup is wanted.  If that is more than may stay, a log that has outrun
+        the backup keeps nothing for it."""
 
 
 class Compactor:
@@ -157,9 +158,10 @@ class Compactor:
         trailing, backlog = ends[:2]
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
         if lengths:
-            oldest, self._stale_index = ends[2:]
-            if (unneeded := max(oldest, backed_up - 1)) < index:  # the backup's last entry proves that it fits the log
-                index, self._allowed = unneeded, lengths[0]
+            (most, due), (oldest, self._stale_index) = lengths, ends[2:]
+            covered = max(0, backed_up - 1)  # the backup's last entry stays, to prove that it fits the log
+            if (oldest <= covered or due <= most) and max(oldest, covered) < index:
+                index, self._allowed = max(oldest, covered), most
         if config.trailing_entries is not None:
             index = max(index, self._durable_index - config.trailing_entries)
         parked = self._sender.parked_index

@@ -12,6 +12,9 @@ from dfs.metaserver.tables import backups
 DUE_LENGTH = 32 * MIB
 """So much log makes a backup due.  Longer tables wait for their own length, because their backup costs more."""
 
+REPLICATED_LENGTH = 64 * MIB
+"""The bound with three voters or more.  They rarely all lose their tables, and each start reads all their logs."""
+
 
 @frozen
 class BackupLog:
@@ -24,7 +27,8 @@ class BackupLog:
         return backups.newest_index(self._machine.store)
 
     def most_length(self) -> int:
-        return self._disk_space.spare_for_log
+        spare = self._disk_space.spare_for_log
+        return min(spare, REPLICATED_LENGTH) if len(self._disk_space.voters) > 2 else spare
 
     def due_length(self) -> int:
-        return min(self.most_length() // 2, max(DUE_LENGTH, self._disk_space.tables))
+        return min(self._disk_space.spare_for_log // 2, max(DUE_LENGTH, self._disk_space.tables))

@@ -171,6 +171,17 @@ class LostTablesTests(ServeCase):
         self.assertTrue(100_000 < self.ask(lambda client: client.backups.state()).age_ms < 200_000)
         self.assertLessEqual(self.segments(), 2)
 
+    def test_three_members_keep_less(self):
+        """Beyond their bound they keep nothing for a backup, so that a start stays quick.  The next one counts."""
+        self.patch(backup_log, "REPLICATED_LENGTH", 30 * SEGMENT)
+        self.backed_up(3)
+        for _ in range(4):
+            self.write_segments()
+        self.assertEqual(self.segments(), 1)
+        self.ask(lambda client: client.backups.make())
+        self.write_segments()
+        self.assertGreater(self.segments(), 3)
+
     def test_log_yields_to_a_filling_disk(self):
         """It goes before the owner is warned, also if nothing is being written."""
         files = self.backed_up(1).drives[ONE].files
