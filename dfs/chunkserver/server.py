@@ -261,7 +261,7 @@ class ChunkServer(Service):
         store.damage.on_damage = partial(self._report_damage, status)
         counted = CountedService(service, service.counters)
         self._factory = ServerFactory(runtime, identity, counted, self.cluster_time_ms)
-        self._factory.secret_of = gate.secret_of
+        self._factory.secret_of = lambda ticket, _: gate.secret_of(ticket)
         self.rings.changed = self._factory.close_retired
         await self._listen(self._factory)
         if config.short_circuit:

@@ -24,6 +24,7 @@ What these are made of:
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
   :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;
 - :mod:`~dfs.client.admin`: what operators ask for: nodes, members, checks, rebuilding;
+- :mod:`~dfs.client.oidc`: what the command and the gateway know of OpenID Connect;
 - :mod:`~dfs.client.iam`: the IAM documents of users and buckets as our rights, and back;
 - :mod:`~dfs.client.health`: how safe the files are, and what to do;
 - :mod:`~dfs.client.context`: what the operations of one client share, and how they ask metadata.

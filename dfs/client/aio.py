@@ -226,6 +226,7 @@ class AsyncioClient:
     multipart = part(api.Client.multipart)
     trees = part(api.Client.trees)
     users = part(api.Client.users)
+    providers = part(api.Client.providers)
     operator = part(api.Client.operator)
     backups = part(api.Client.backups)
     notify = part(api.Client.notify)

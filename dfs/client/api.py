@@ -34,6 +34,7 @@ from dfs.client.admin.members import Membership
 from dfs.client.admin.monitor import Monitor
 from dfs.client.admin.nodes import Operator
 from dfs.client.admin.notify import Notify
+from dfs.client.admin.providers import Providers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.admin.users import Users
 from dfs.client.concurrency import ByteSemaphore, at_most
@@ -95,7 +96,7 @@ from dfs.protocol.messages import (
     TrashPage,
 )
 from dfs.protocol.messages.history import Moment
-from dfs.protocol.security.logins import Login, key_number
+from dfs.protocol.security.logins import Login
 from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
@@ -206,8 +207,9 @@ class Client:
 
     def acting_as(self, access_key_id: str | None) -> Client:
         """For gateways: a client with the rights of this key's user, or of a guest if the key is None.  It shares the
-        connections of this client, so do not enter or close it.  Raises PermissionDenied."""
-        return self._acting_as(None if access_key_id is None else key_number(access_key_id))
+        connections of this client, so do not enter or close it.  Name a temporary key by its session token.
+        Raises PermissionDenied."""
+        return self._acting_as(access_key_id)
 
     def at(self, moment: Moment) -> Client:
         """A client that reads and lists all names as they were at a moment, which ``fs.history.moment`` finds.  It
@@ -648,6 +650,11 @@ class Client:
     def users(self) -> Users:
         """Users, their keys and their rights."""
         return self._users
+
+    @property
+    def providers(self) -> Providers:
+        """The OpenID Connect providers with which people sign in."""
+        return Providers(self._context)
 
     @property
     def operator(self) -> Operator:

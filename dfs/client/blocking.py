@@ -261,6 +261,7 @@ class BlockingClient:
     multipart = part(api.Client.multipart)
     trees = part(api.Client.trees)
     users = part(api.Client.users)
+    providers = part(api.Client.providers)
     operator = part(api.Client.operator)
     backups = part(api.Client.backups)
     notify = part(api.Client.notify)

@@ -48,6 +48,7 @@ class PeerInfo:
     claim: Claim | None = None  # whose secret both sides proved by Noise
     level: int = 0  # of the messages that it knows; 0: a release that does not tell
     sealed: bool = False  # whether the connection is encrypted
+    token: bytes = b""  # of the temporary key that it proved; ``key`` is then its parent
 
 
 @frozen

@@ -6,6 +6,7 @@
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
   :mod:`~dfs.client.admin.invitations`: how a machine joins;
+- :mod:`~dfs.client.admin.providers`: with whom people sign in;
 - :mod:`~dfs.client.admin.users`: users, their rights and keys;
 - :mod:`~dfs.client.admin.keys`: the rotation of the cluster's key;
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and

@@ -23,7 +23,8 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import is_user_name
-from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_number
+from dfs.protocol.security import session_tokens
+from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token, key_number
 from dfs.protocol.security.logins import access_key_id as id_of
 
 SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
@@ -80,6 +81,22 @@ def _attached(names: Iterable[str]) -> tuple[str, ...]:
     if len(found := {names} if isinstance(names, str) else set(names)) > MAX_ATTACHED:
         raise BadRequest(f"a user may have {MAX_ATTACHED} policies", "put several of them into one")
     return tuple(sorted(found))
+
+
+def _policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
+    return exact_policy(name, allow) if isinstance(allow, bytes) else combined(User(name, merged(_rules(allow))))
+
+
+def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) -> m.KeyWish:
+    """Raises BadRequest."""
+    lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
+    return m.KeyWish(lifetime_ms, label, None if allow is None else _policy("", allow))
+
+
+async def issued(context: Context, request: m.GetTemporaryKey | m.AdmitPerson) -> Login:
+    answer = await context.ask(request, m.IssuedKey)
+    key, caller = session_tokens.read(answer.token), context.caller
+    return Login(caller.cluster, key.user, key.parent, answer.secret, tuple(caller.addresses), answer.token)
 
 
 class Users:
@@ -150,6 +167,17 @@ class Users:
         :param settings: with ``KeySettings(KeyTerms(policy="readonly"))`` it may do only what that policy allows too.
         """
         return await self._add_key(User(name), None, lifetime, s3_keys, settings or m.KeySettings())
+
+    async def temporary_key(
+        self, lifetime: float | None = None, allow: Allow | bytes | None = None, label: str = ""
+    ) -> Login:
+        """A key with this client's rights to files, for an hour unless you say otherwise.  Any user may ask.  It cannot
+        manage anything or create keys, and ends with the key of this client.
+
+        :param allow: rules, or the bytes of an IAM document.  The key may do only what these allow too.
+        :param label: appears in the audit log.
+        """
+        return await issued(self._context, m.GetTemporaryKey(key_wish(lifetime, allow, label)))
 
     async def _add_key(
         self,
@@ -264,12 +292,7 @@ class Users:
 
         :raises BadRequest: the document cannot be enforced exactly.  The message names the statement.
         """
-        if isinstance(allow, bytes):
-            policy = exact_policy(name, allow)
-        elif isinstance(allow, m.NamedPolicy):
-            policy = evolve(allow, name=name)
-        else:
-            policy = combined(User(name, merged(_rules(allow))))
+        policy = evolve(allow, name=name) if isinstance(allow, m.NamedPolicy) else _policy(name, allow)
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, False), m.Done, False)
         return policy
 
@@ -341,14 +364,16 @@ class Users:
 
     async def signer(self, access_key_id: str, day: str, region: str, service: str = "s3") -> tuple[str, bytes]:
         """For gateways: the id for ``acting_as``, which differs where the user chose the key, and the signing key."""
-        request: object
-        if is_chosen(access_key_id):
-            request = m.GetChosenSigningKey(access_key_id, day, region, service)
-        else:
-            request = m.GetSigningKey(key_number(access_key_id), day, region, service)
+        scope = access_key_id, day, region, service
         now: float = self._context.runtime.reactor.seconds()
-        until, given, key = self._signing_keys.get(request, (now, "", b""))
+        until, given, key = self._signing_keys.get(scope, (now, "", b""))
         if until <= now:
+            request: object
+            if is_chosen(access_key_id):
+                request = m.GetChosenSigningKey(*scope)
+            else:
+                number, token = key_and_token(access_key_id)
+                request = m.GetSigningKey(number, day, region, service, token)
             try:
                 answer = await self._context.ask(request, m.SigningKey)
             except UnknownRequest:
@@ -357,7 +382,7 @@ class Users:
             given, key = id_of(answer.number) if answer.number else access_key_id, answer.key
             if len(self._signing_keys) >= MAX_SIGNING_KEYS:
                 self._signing_keys.clear()
-            self._signing_keys[request] = now + SIGNING_KEY_LIFE, given, key
+            self._signing_keys[scope] = now + SIGNING_KEY_LIFE, given, key
         return given, key
 
     async def check_signature(self, access_key_id: str, text: bytes, signature: str) -> str | None:
@@ -365,11 +390,11 @@ class Users:
 
         :raises PermissionDenied: the key is not known, or was revoked.
         """
-        if not is_chosen(access_key_id):
-            key_number(access_key_id)
-        request = m.CheckSignature(access_key_id, text, signature if len(signature.encode()) <= 64 else "")
+        token = b"" if is_chosen(access_key_id) else key_and_token(access_key_id)[1]
+        signature = signature if len(signature.encode()) <= 64 else ""
+        request = m.CheckSignature("" if token else access_key_id, text, signature, token=token)
         answer = await self._context.ask(request, m.SignatureChecked)
-        return id_of(answer.number) if answer.matches else None
+        return None if not answer.matches else access_key_id if token else id_of(answer.number)
 
     async def body_key(self, access_key_id: str, salt: bytes, is_argon2: bool) -> bytes:
         """For gateways that act as an admin: the key with which `mc` encrypts a body under that admin's secret."""

@@ -20,7 +20,8 @@ def with_login(identity: Identity, login: Login | None) -> Identity:
     """What a client says in Hello."""
     if login is None:
         return identity
-    return evolve(identity, cluster=login.cluster, credential=Credential.of_user(login.user, login.key, login.secret))
+    credential = Credential.of_user(login.user, login.key, login.secret, login.token)
+    return evolve(identity, cluster=login.cluster, credential=credential)
 
 
 @define

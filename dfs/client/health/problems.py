@@ -26,6 +26,10 @@ OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METAD
 NOT_SERVED = "No file can be read or stored."
 LOOKS = {
     Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
+    Kind.PROVIDER: Advice(
+        "Check the provider. If its addresses have changed, run `dfs sso add` again.",
+        "Keys, and those who are signed in, are not affected.",
+    ),
     Kind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
     Kind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
     Kind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
@@ -259,7 +263,7 @@ class _Finder:
         disks = {disk.name: disk for disk in layout.disks if disk.state is not NodeState.DEAD}
         disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
         for (kind, subject), sentence in self._alarms.items():
-            disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY) else None
+            disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER) else None
             where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
             todo = (LOOKS[kind],) if kind in LOOKS else ()
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())

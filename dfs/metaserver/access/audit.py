@@ -22,8 +22,10 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.messages import FileInfo, NewKey, NotifyTarget, Operation, RevokeKeys
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages import AdmitPerson, FileInfo, IssuedKey, NewKey, NotifyTarget, Operation, RevokeKeys
 from dfs.protocol.messages.rights import Rank, Rights
+from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Lock
@@ -125,9 +127,24 @@ def describe(row: Rights, request: Any, outcome: object) -> Line:
         "failed": [part.refusal.message for part in parts if getattr(part, "refusal", None)],
         "new_key": isinstance(outcome, NewKey) and access_key_id(outcome.number),
     }
+    if row.login and isinstance(outcome, IssuedKey):
+        key = session_tokens.read(outcome.token)
+        line |= {"new_key": key.access_key_id, "session": key.label}
+    if row.login and isinstance(request, AdmitPerson):
+        line |= {"person": request.person.name, "subject": request.person.subject}
     if row.rank is Rank.ADMIN:
         line["arguments"] = asdict(request, filter=_is_shown, value_serializer=_shown)
     return line
+
+
+def describe_temporary(token: bytes) -> Line:
+    """Who uses a temporary key."""
+    try:
+        key = session_tokens.read(token)
+    except PermissionDenied:
+        return {}
+    subject = key.person and key.person.subject
+    return {"user": key.user, "temporary_key": key.access_key_id, "session": key.label, "subject": subject}
 
 
 def _is_shown(field: Any, value: object) -> bool:

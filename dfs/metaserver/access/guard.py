@@ -17,11 +17,13 @@ from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError
 
 from dfs.metaserver.access import actions, public
-from dfs.metaserver.access.audit import AuditLog, Line, describe
+from dfs.metaserver.access.audit import AuditLog, Line, describe, describe_temporary
 from dfs.metaserver.access.guests import GuestList
+from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, visible
+from dfs.metaserver.tables.policy_rights import without_admin
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
@@ -29,7 +31,7 @@ from dfs.protocol.messages import Right, User, table
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.messages.rights import Below, Chunks, Need, Rank, Rights
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.security.logins import ANONYMOUS, access_key_id
+from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
 
 LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
 ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
@@ -41,10 +43,12 @@ Handler = Callable[[Any, User], Awaitable[object]]
 
 @frozen
 class Caller:
-    """``key`` is None for a guest; ``gateway`` is who asks in this caller's name."""
+    """``key`` is None for a guest; ``gateway`` is who asks in this caller's name.  A temporary key has a
+    ``token``."""
 
     key: int | None
     gateway: Caller | None = None
+    token: bytes = b""
 
 
 class Guard:
@@ -52,33 +56,42 @@ class Guard:
 
     def __init__(self, services: Services, audit: AuditLog, leading: Callable[[], object]) -> None:
         self._services, self._audit, self._leading = services, audit, leading
-        self._keys = UserKeys(services)
+        self._keys, self._temporary = UserKeys(services), TemporaryKeys(services)
         self.guests = GuestList()
 
-    def secret(self, claim: Claim) -> bytes:
+    def secret(self, claim: Claim, token: bytes = b"") -> bytes:
         """For Hello: what a client has to prove.  Raises PermissionDenied; NotLeader or Unavailable where the key may
         be newer than this member's memory."""
         accounts = self._services.machine.accounts
         user = accounts.holder(claim.key) if claim.key in accounts.by_key else self._keys.find(claim.key)
         if user is None and claim.key not in accounts.revoked:
             self._leading()
-        login = self._keys.login(claim.key)
-        if login.user != claim.user:
+        login = self._temporary_login(token) if token else self._keys.login(claim.key)
+        if (login.user, login.key) != (claim.user, claim.key):
             raise PermissionDenied(f"permission denied: this key does not belong to {claim.user!r}", LOG_IN)
         return login.secret
+
+    def _temporary_login(self, token: bytes) -> Login:
+        try:
+            return self._temporary.login(token)
+        except PermissionDenied:
+            self._leading()  # a provider's rule may be newer than this member's memory
+            raise
 
     def note_refused(self, claim: Claim, address: str) -> None:
         self.note_login(claim.user, claim.key, address, is_refused=True)
 
-    def note_login(self, user: str, key: int, address: str, is_refused: bool = False) -> None:
+    def note_login(self, user: str, key: int, address: str, is_refused: bool = False, token: bytes = b"") -> None:
         line: Line = {"user": user, "key": access_key_id(key), "address": address, "request": "Login"}
+        if token:
+            line |= describe_temporary(token)
         self._audit.note(line | {"outcome": "PermissionDenied" if is_refused else "ok"}, is_refused, not is_refused)
 
     async def serve(self, peer: PeerInfo, request: object, handler: Handler) -> object:
         """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""
-        caller = Caller(peer.key if peer.user else None)
+        caller = Caller(peer.key if peer.user else None, None, peer.token)
         if isinstance(request, m.AsUser):
-            caller, request = Caller(request.key, caller), table.unwrap(request)
+            caller, request = Caller(request.key, caller, request.token), table.unwrap(request)
         row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
@@ -125,6 +138,8 @@ class Guard:
         user = self._user(caller)
         if row.login and None in (caller.key, (caller.gateway or caller).key):
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
+        if row.login and isinstance(request, m.GetTemporaryKey) and caller.key is not None:
+            request = m.GetTemporaryKey(request.wish, caller.key, caller.token)
         if user.admin:
             return user, request
         may_be_public = caller.gateway is not None and public.applies(request)
@@ -149,7 +164,9 @@ class Guard:
 
     def _user(self, caller: Caller) -> User:
         """Raises PermissionDenied."""
-        if caller.key == ANONYMOUS:
+        if caller.token:
+            user = self._temporary.owner(caller.token, GRACE_MS if caller.gateway else 0)
+        elif caller.key == ANONYMOUS:
             user = UNSIGNED
         elif caller.key is not None:
             user = self._keys.owner(caller.key)
@@ -159,7 +176,7 @@ class Guard:
             gateway = self._user(caller.gateway)
             _check_rank(gateway, table.rights_of(m.AsUser).rank)
             if user.admin and not gateway.admin:
-                return User(user.name, (m.Rule("", Right.ALL | Right.MANAGE),))
+                return without_admin(user)
         return user
 
     def _note(self, peer: PeerInfo, caller: Caller, row: Rights, request: object, outcome: object) -> None:
@@ -171,6 +188,8 @@ class Guard:
             "address": peer.address,
             "request": type(request).__name__,
         }
+        if caller.token:
+            line |= describe_temporary(caller.token)
         if caller.key == ANONYMOUS:
             is_stranger = isinstance(outcome, Exception)
         else:

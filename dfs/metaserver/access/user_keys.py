@@ -61,7 +61,7 @@ class UserKeys:
             raise PermissionDenied(f"permission denied: the key {access_key} was revoked, has expired or is not known")
         if not even_disabled:
             self.owner(key.info.number)
-        return key.info.number, self._unseal_chosen(key).decode(errors="replace")
+        return key.info.number, self.unseal_chosen(key).decode(errors="replace")
 
     def new(self, lifetime_ms: int, chosen: ChosenKey | None, settings: KeySettings) -> KeyRecord:
         entropy, now_ms = self._services.runtime.entropy, self._services.wall_ms()
@@ -74,12 +74,12 @@ class UserKeys:
         """Under the present cluster key; the very same object if it is so already."""
         if key.sealed_by >= self._ring.current:
             return key
-        return self._seal(key.info, self.unseal(key), self._unseal_chosen(key))
+        return self._seal(key.info, self.unseal(key), self.unseal_chosen(key))
 
     def unseal(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed, key.info.number, key.sealed_by)
 
-    def _unseal_chosen(self, key: KeyRecord) -> bytes:
+    def unseal_chosen(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed_chosen, key.info.number, key.sealed_by, is_chosen=True).rstrip(b"\0")
 
     def _seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:

@@ -23,6 +23,7 @@ from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operat
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
+from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import KeyInfo, User, UserName, UserTerms
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, FastHashes, Name, PartKey, Properties, Replaces, Spec
@@ -706,6 +707,16 @@ class AddKey:
     terms: Annotated[UserTerms, Since(6)] = UserTerms()
     own_policy: Annotated[NamedPolicy | None, Since(6)] = None
     replaces: Annotated[KeyInfo | None, Since(6)] = None
+
+
+@frozen
+class SetProvider:
+    """The provider gets the new ``key``, unless its present one has the number ``kept``."""
+
+    operation: Operation
+    provider: Provider
+    key: KeyRecord
+    kept: U64
 
 
 @frozen

@@ -26,7 +26,18 @@ from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks import batches, chunks, garbage, shards, stripes, trims
-from dfs.metaserver.apply.cluster import clock, events, founding, named_policies, nodes, notify, rebuild, space, users
+from dfs.metaserver.apply.cluster import (
+    clock,
+    events,
+    founding,
+    named_policies,
+    nodes,
+    notify,
+    providers,
+    rebuild,
+    space,
+    users,
+)
 from dfs.metaserver.apply.files import (
     backups,
     commit,
@@ -169,6 +180,8 @@ COMMANDS: dict[int, Row] = {
     181: Row(m.ChangeTerms, 6, users.change_terms),
     182: Row(m.ChangeKey, 6, users.change_key),
     183: Row(m.SetNamedPolicy, 6, named_policies.set_policy),
+    184: Row(c.SetProvider, 6, providers.set_provider),
+    185: Row(m.RemoveProvider, 6, providers.remove_provider),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
     201: Row(m.RecordSpace, 5, space.record_space),
     205: Row(c.CopyFiles, 6, names.copy_files),

@@ -24,6 +24,7 @@
     members.py          operators: metadata members
     backups.py          operators: backups of the metadata
     machines.py         invitations, and the certificate authority
+    sign_on.py          temporary keys, and OpenID Connect providers
     users.py            operators: users, their keys, protection; signing keys for gateways
     at_rest.py          operators: only encrypted disks are admitted
     keys.py             tickets for chunk servers; how a new cluster key spreads

@@ -34,7 +34,7 @@ class MachineRequests:
         """The invitation is ended through the log before the keys leave, so only one machine gets them."""
         services = self._services
         self._leading()
-        account = services.machine.accounts.by_name.get(peer.user)
+        account = None if peer.token else services.machine.accounts.by_name.get(peer.user)
         if not (services.config.invitations and account is not None and is_invitation(account.user)):
             raise PermissionDenied("permission denied: this needs an invitation to a cluster of `dfs serve`")
         await services.database.propose(m.RevokeKeys(request.operation, peer.user, None, True), m.Done)

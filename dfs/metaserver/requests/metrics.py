@@ -92,6 +92,13 @@ class MetricsRequests:
             if each.is_silent
         }
         self._services.alarms.replace(ProblemKind.GATEWAY, alarms)
+        outages = {
+            outage.provider: f"nobody can sign in with {outage.provider} at the gateway {name}: {outage.reason}"
+            for name, (heard, report) in self._gateways.items()
+            for outage in report.outages
+            if now - heard < GATEWAY_SILENCE
+        }
+        self._services.alarms.replace(ProblemKind.PROVIDER, outages)
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:

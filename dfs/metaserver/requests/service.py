@@ -43,6 +43,7 @@ from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.policies import PolicyRequests, without_shards
 from dfs.metaserver.requests.reserved import ReservedRequests
 from dfs.metaserver.requests.safety import SafetyRequests
+from dfs.metaserver.requests.sign_on import SignOnRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
@@ -103,6 +104,7 @@ class MetaService:
             NotifyRequests(services, self.leading),
             PolicyRequests(services, self.leading),
             SafetyRequests(services, self.leading),
+            SignOnRequests(services, self.leading),
             UploadRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )
@@ -160,7 +162,7 @@ class MetaService:
     def connected(self, connection: IConnection) -> None:
         peer = connection.peer
         if peer.user:
-            self.guard.note_login(peer.user, peer.key, peer.address)
+            self.guard.note_login(peer.user, peer.key, peer.address, token=peer.token)
         elif peer.trusted and peer.role is Role.META:
             self.status.member_connected(peer.name)
 

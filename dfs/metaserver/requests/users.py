@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from dfs.metaserver.access import public
 from dfs.metaserver.access.body_keys import BodyKeys
 from dfs.metaserver.access.guests import GuestList
+from dfs.metaserver.access.temporary_keys import TemporaryKeys
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
 from dfs.metaserver.leader.leader import Leader
@@ -34,6 +35,7 @@ class UserRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader], guests: GuestList) -> None:
         self._services, self._database, self._leading = services, services.database, leading
         self._keys, self._guests = UserKeys(services), guests
+        self._temporary = TemporaryKeys(services)
         self._body_keys = BodyKeys(services.runtime.threads)
 
     async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
@@ -44,7 +46,8 @@ class UserRequests:
         """A page ends early where it has many keys, so that it fits a message."""
         by_name, count = (await self._accounts()).by_name, 0
         page: list[m.Account] = []
-        for each in [by_name[name] for name in sorted(by_name) if name > request.after][:MAX_ACCOUNTS]:
+        names = sorted(name for name in by_name if name > request.after and not by_name[name].provider)
+        for each in [by_name[name] for name in names[:MAX_ACCOUNTS]]:
             if len(each.keys) > FORMER_MAX_KEYS and peer.level < 6:
                 raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
             if (count := count + len(each.keys)) > MAX_ACCOUNTS * FORMER_MAX_KEYS:
@@ -97,10 +100,11 @@ class UserRequests:
         """The key that signs for one day, which tells nothing of the secret."""
         await self._accounts()
         is_given = isinstance(request, m.GetSigningKey)
-        number, secret = self._keys.s3_secret(
-            access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
-        )
-        if request.service != "s3" and self._keys.owner(number).admin and not user.admin:
+        access_key = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
+        token = request.token if isinstance(request, m.GetSigningKey) else b""
+        number, secret = self._s3_secret(access_key, token)
+        owner = self._temporary.owner(token) if token else self._keys.owner(number)
+        if request.service not in ("s3", "sts") and owner.admin and not user.admin:
             # with the console's key it could sign in as that admin at another gateway
             raise PermissionDenied(f"permission denied: {user.name} is not an admin, so gets only S3 keys of admins")
         today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
@@ -113,7 +117,7 @@ class UserRequests:
     async def check_signature(self, request: m.CheckSignature) -> m.SignatureChecked:
         """Only yes or no: a gateway can check links and forms of Signature Version 2, but cannot make them."""
         await self._accounts()
-        number, secret = self._keys.s3_secret(request.access_key, request.even_disabled)
+        number, secret = self._s3_secret(request.access_key, request.token, request.even_disabled)
         expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
         return m.SignatureChecked(number, hmac.compare_digest(expected, request.signature.encode()))
 
@@ -123,6 +127,12 @@ class UserRequests:
         if self._keys.owner(number).name != user.name:
             raise PermissionDenied(f"permission denied: this key does not belong to {user.name}")
         return m.SigningKey(await self._body_keys.derive(secret.encode(), request.salt, request.is_argon2))
+
+    def _s3_secret(self, access_key: str, token: bytes, even_disabled: bool = False) -> tuple[int, str]:
+        if token:
+            login = self._temporary.login(token)
+            return login.key, login.secret_access_key
+        return self._keys.s3_secret(access_key, even_disabled)
 
     async def _accounts(self) -> Accounts:
         """As new as this call."""

@@ -11,6 +11,7 @@ from dfs.metaserver.tables.policy_rights import narrowed, with_policies
 from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord
 from dfs.metaserver.tables.schema import ACCESS, NAMED_POLICIES, USERS
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
+from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import ADMIN, MAX_USERS, User
 
 ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter)
@@ -45,6 +46,10 @@ class Accounts:
             user, policy = self.user(owner.name), key.info.terms.policy
             self._holders[number] = narrowed(user, self.policies[policy]) if policy else user
         return self._holders[number]
+
+    def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:
+        """By name, each with its key."""
+        return {each.provider.name: (each.provider, each.keys[0]) for each in self.by_name.values() if each.provider}
 
     @property
     def sealed_by(self) -> set[int]:

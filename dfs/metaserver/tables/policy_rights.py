@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from dfs.protocol.messages.permits import ALL_ACTIONS, NamedPolicy, Permit, actions_of, joined
-from dfs.protocol.messages.users import User
+from dfs.protocol.messages.permits import ALL_ACTIONS, MANAGING, NamedPolicy, Permit, actions_of, joined
+from dfs.protocol.messages.users import Right, Rule, User
 
 
 def with_policies(user: User, policies: Sequence[NamedPolicy]) -> User:
@@ -35,6 +35,20 @@ def narrowed(user: User, policy: NamedPolicy) -> User:
         if own.prefix.startswith(other.prefix) or other.prefix.startswith(own.prefix)
     )
     return User(user.name, allowed=joined(both), denied=joined((*user.denied, *limit.denied)))
+
+
+def without_admin(user: User) -> User:
+    """An admin keeps all rights to files."""
+    return User(user.name, (Rule("", Right.ALL | Right.MANAGE),)) if user.admin else user
+
+
+def without_managing(user: User) -> User:
+    """Neither admin nor gateway, and without the right ``manage``."""
+    if user.admin:
+        return User(user.name, (Rule("", Right.ALL.value),))
+    rules = tuple(Rule(rule.prefix, rights) for rule in user.rules if (rights := rule.rights & Right.ALL.value))
+    allowed = joined(Permit(each.prefix, each.actions & ~MANAGING) for each in user.allowed)
+    return User(user.name, rules, allowed=allowed, denied=user.denied)
 
 
 def _permits(user: User) -> tuple[Permit, ...]:

@@ -20,6 +20,7 @@ from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
+from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User, UserTerms
 from dfs.protocol.redundancy import Scheme
@@ -694,6 +695,13 @@ class AccountRecord:
     user: User
     keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
     terms: Annotated[UserTerms, Since(6)] = UserTerms()
+    provider: Annotated[Provider | None, Since(6)] = None  # see apply.cluster.providers
+
+    @property
+    def policies(self) -> tuple[str, ...]:
+        """The names of all that it uses."""
+        of_rules = [rule.policy for rule in self.provider.rules] if self.provider else []
+        return (*self.terms.policies, *filter(None, (key.info.terms.policy for key in self.keys)), *of_rules)
 
 
 @frozen

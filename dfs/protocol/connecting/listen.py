@@ -29,7 +29,7 @@ class ServerFactory(Factory):
 
     :ivar identity: what we say of ourselves; a node that learns its cluster later puts the new identity here.
     :ivar connections: those that are open now, Hello finished or not.
-    :ivar secret_of: gives the secret of a client's claim, or raises DFSError.
+    :ivar secret_of: gives the secret of a client's claim and session token, or raises DFSError.
     :ivar refused: is told the claim and the address of each login that was denied.
     :ivar refused_node: is told the name that a refused node gave, and the number of its cluster key.
     """
@@ -46,7 +46,7 @@ class ServerFactory(Factory):
     ) -> None:
         self.identity = identity
         self.connections: dict[Connection, Handshake] = {}
-        self.secret_of: Callable[[Claim], bytes] = no_logins
+        self.secret_of: Callable[[Claim, bytes], bytes] = no_logins
         self.refused: Callable[[Claim, str], None] = lambda claim, address: None
         self.refused_node: Callable[[str, int], None] = lambda name, key: None
         self._runtime = runtime

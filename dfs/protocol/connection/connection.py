@@ -173,7 +173,7 @@ class Connection(Protocol):
         self.peer = PeerInfo(
             role, theirs.name, theirs.purpose, theirs.incarnation, established.trusted, self._address(),
             b"" if established.founding == UNKNOWN else established.founding,
-            user, key, claim, established.level, established.ciphers is not None,
+            user, key, claim, established.level, established.ciphers is not None, established.token,
         )  # fmt: skip
         self.cluster = b"" if theirs.cluster == UNKNOWN else theirs.cluster
         self.cluster_time_ms = theirs.cluster_time_ms

@@ -37,6 +37,7 @@ Hello body (also of WELCOME), big endian::
        -     2+n in HELLO the node that the listener is taken for, empty: any
        -    0/16 founding of the cluster, zeros or left out: not known
        -       n Terms
+       -     2+n the session token, if the claim is that of a temporary key
        -       n what later versions add; ignored, but covered by the proofs
        -   48/80 Noise's message, if HELLO has a claim
 """
@@ -58,6 +59,7 @@ from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenie
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.messages.keys import Claim, ClaimKind
+from dfs.protocol.messages.users import SessionToken
 from dfs.protocol.security.keys import KeyRing, Proofs, proofs, same_mac
 from dfs.protocol.security.noise import DH_LENGTH, TAG_LENGTH, CipherState, HandshakeState, NotAuthentic
 from dfs.protocol.values import NodeName, Purpose, Role
@@ -70,7 +72,7 @@ ENTROPY_LENGTH = NONCE_LENGTH + DH_LENGTH
 _VERSIONS = slice(4, 6)
 _FIRST_LENGTH = DH_LENGTH + TAG_LENGTH
 _SECOND_LENGTH = _FIRST_LENGTH + 32
-_CLIENTS_PROVE = {Role.META: ClaimKind.USER, Role.CHUNK: ClaimKind.TICKET}
+_CLIENTS_PROVE = {Role.META: (ClaimKind.USER, ClaimKind.TEMPORARY), Role.CHUNK: (ClaimKind.TICKET,)}
 
 
 @record
@@ -100,7 +102,13 @@ class Terms:
     claim: Claim | None = None
 
 
+@record
+class _Token:
+    token: SessionToken
+
+
 _CODEC = Codec(Hello)
+_TOKEN = Codec(_Token)
 _TERMS = Codec(Terms)
 
 
@@ -116,6 +124,7 @@ class Established:
     level: int
     claim: Claim | None
     ciphers: tuple[CipherState, CipherState] | None
+    token: bytes
 
 
 class State(enum.Enum):
@@ -176,7 +185,7 @@ def check_listener(purpose: Purpose, theirs: Hello) -> None:
             )
 
 
-def no_logins(claim: Claim) -> bytes:
+def no_logins(claim: Claim, token: bytes) -> bytes:
     raise PermissionDenied("permission denied: this server does not accept logins")
 
 
@@ -187,7 +196,7 @@ class Handshake:
     Both raise DFSError when the connection must end: tell the peer (FAILURE, request 0) and close.
 
     :param entropy: ENTROPY_LENGTH unguessable bytes.
-    :param secret_of: gives a listener the secret of a client's claim, or raises DFSError.
+    :param secret_of: gives a listener the secret of a client's claim and session token, or raises DFSError.
 
     :ivar loopback: see Terms; set it before the first frame.
     :ivar claim: the dialer's, proven or not.
@@ -201,7 +210,7 @@ class Handshake:
         cluster_time_ms: int,
         expect: str,
         dialer: bool,
-        secret_of: Callable[[Claim], bytes] = no_logins,
+        secret_of: Callable[[Claim, bytes], bytes] = no_logins,
     ) -> None:
         key = identity.key
         self._keys = key if isinstance(key, KeyRing) else KeyRing(key) if key else None
@@ -209,7 +218,7 @@ class Handshake:
         nonce, self._ephemeral = entropy[:NONCE_LENGTH], entropy[NONCE_LENGTH:]
         self._noise: HandshakeState | None = None
         self._ciphers: tuple[CipherState, CipherState] | None = None
-        self._terms = Terms()  # theirs
+        self._terms, self._token = Terms(), b""  # theirs
         self.loopback = ""
         self.claim: Claim | None = None
         self._dialer = dialer
@@ -244,7 +253,7 @@ class Handshake:
         """The number of the cluster key by which the dialer comes in, if by any."""
         if self.claim is None:
             return 0 if self._proofs.dialer else None
-        return None if self.claim.kind is ClaimKind.USER else self.claim.cluster_key
+        return None if self.claim.kind in _CLIENTS_PROVE[Role.META] else self.claim.cluster_key
 
     def start(self) -> bytes:
         """The dialer's first frame."""
@@ -254,6 +263,8 @@ class Handshake:
         else:
             self.claim = credential.claim
             prologue = self._body(self._mine, self.claim)
+            if credential.token:
+                prologue += _TOKEN.encode(_Token(credential.token))
             self._noise = HandshakeState(True, credential.secret, prologue, self._ephemeral)
             self._sent = prologue + self._noise.write_message()
         return encode_frame(FrameType.HELLO, 0, 0, self._sent)
@@ -300,12 +311,12 @@ class Handshake:
         return encode_frame(FrameType.WELCOME, 0, 0, welcome)
 
     def _secret(self, claim: Claim) -> bytes:
-        if claim.kind is not (ClaimKind.NODE if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role)):
+        if claim.kind not in ((ClaimKind.NODE,) if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role, ())):
             raise WrongCluster(
                 f"{self._mine.name} is a {self._mine.role.name} server and does not accept a {claim.kind.name} login",
                 hint="check the address of each node",
             )
-        return self._ring().secret_of(claim) if self._theirs.keyed else self._secret_of(claim)
+        return self._ring().secret_of(claim) if self._theirs.keyed else self._secret_of(claim, self._token)
 
     def _welcome_came(self, body: bytes) -> bytes:
         self._read(body)
@@ -358,7 +369,9 @@ class Handshake:
         try:
             self._theirs, length = _CODEC.decode_first(body)
             if self._level and (tail := body[length + FOUNDING_LENGTH :]):
-                self._terms, _ = _TERMS.decode_first(tail)
+                self._terms, end = _TERMS.decode_first(tail)
+                if self._terms.claim and self._terms.claim.kind is ClaimKind.TEMPORARY:
+                    self._token = _TOKEN.decode_first(tail[end:])[0].token
         except Malformed as error:
             raise BadRequest(f"malformed Hello: {error}") from None
         check_cluster(self._mine, self._theirs)
@@ -400,8 +413,9 @@ class Handshake:
         self.state = State.DONE
         self._noise, self._ephemeral = None, b""
         ciphers = None if self.loopback and self.loopback == self._terms.loopback else self._ciphers
+        level = self._terms.level
         self.established = Established(
-            self._version, self._theirs, trusted, self._their_founding, self._terms.level, self.claim, ciphers
+            self._version, self._theirs, trusted, self._their_founding, level, self.claim, ciphers, self._token
         )
 
 

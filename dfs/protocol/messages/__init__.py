@@ -21,6 +21,7 @@
     notify    where notifications of problems go
     users     users, rights and keys; what gateways ask
     permits   named policies, and the actions that they allow
+    sign_on   temporary keys, and OpenID Connect providers
     public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
@@ -60,6 +61,7 @@ from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *
 from dfs.protocol.messages.safety import *
+from dfs.protocol.messages.sign_on import *
 from dfs.protocol.messages.space import *
 from dfs.protocol.messages.trends import *
 from dfs.protocol.messages.users import *

@@ -25,6 +25,7 @@ class ClaimKind(enum.IntEnum):
     NODE = 1  # a cluster key
     USER = 2  # a user's key, to a metadata server
     TICKET = 3  # a ticket's secret, to a chunk server
+    TEMPORARY = 4  # a temporary key, to a metadata server; ``key`` is its parent
 
 
 @record

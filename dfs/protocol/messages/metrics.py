@@ -6,6 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Outage
 from dfs.protocol.values import NodeName
 
 BOUNDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0)
@@ -58,6 +59,7 @@ class ReportGateway:
 
     :ivar stopping: the gateway is being stopped, so its silence is no alarm.
     :ivar local_url: where clients on its own machine reach it by HTTP.
+    :ivar outages: of the OpenID Connect providers that it cannot use.
     """
 
     name: NodeName
@@ -65,6 +67,7 @@ class ReportGateway:
     metrics: Metrics
     stopping: Annotated[bool, Since(5)] = False
     local_url: Annotated[str, Text(1024), Since(5)] = ""
+    outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(6)] = ()
 
 
 @record

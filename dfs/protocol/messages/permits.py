@@ -16,6 +16,7 @@ from dfs.protocol.values import Name
 
 MAX_NAMED_POLICIES = 2000  # of a cluster, with those of single keys
 MAX_ATTACHED = 16  # policies of one user
+MAX_CLAIM_RULES = 64  # of one provider, and so policies of one person
 MAX_PERMITS = 64  # that one policy allows, and that it denies
 MAX_POLICY_TEXT = 20 << 10
 POLICY_PAGE = 24

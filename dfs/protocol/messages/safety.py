@@ -56,6 +56,7 @@ class ProblemKind(enum.StrEnum):
     RETIRED_KEY = "retired-key"  # the server
     GATEWAY = "gateway"  # its name
     MIRROR = "mirror"  # its name
+    PROVIDER = "provider"  # the name of the OpenID Connect provider
     OTHER = "other"  # an alarm of an older or a newer release
 
 

@@ -252,6 +252,12 @@ REQUESTS: dict[int, Entry] = {
     0x6F: _client(m.SetPublic, m.Done, changes(to_publish)),
     0x57: _client(m.ListPublic, m.PublicPage, ANY_USER),
     0x6E: _client(m.AsUser, m.Done, Rights(rank=Rank.GATEWAY)),  # and whatever answers the request within
+    # temporary keys and providers
+    0x94: _client(m.GetTemporaryKey, m.IssuedKey, Rights(changes=True, login=True)),
+    0x95: _client(m.AdmitPerson, m.IssuedKey, Rights(rank=Rank.GATEWAY, changes=True, login=True)),
+    0x96: _client(m.ListProviders, m.Registrations, Rights(rank=Rank.GATEWAY, login=True)),
+    0x97: _client(m.SetProvider, m.Done, KEY_CHANGE),
+    0x9B: _client(m.RemoveProvider, m.Done, KEY_CHANGE),
     # chunk streams: a grant in the request is the permission
     0x40: _bulk(m.PutChunk, m.ChunkWritten),
     0x41: _bulk(m.GetChunk, m.ChunkHead),
@@ -370,6 +376,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x140: m.SignatureChecked,
     0x141: m.PublicPage,
     0x142: m.NamedPolicyPage,
+    0x143: m.IssuedKey,
+    0x144: m.Registrations,
     0xF6: m.Echoed,
     0xF8: m.Metrics,
     0xF9: m.MetaMetrics,
@@ -440,11 +448,11 @@ def answers_of(request: object) -> tuple[type[Any], ...]:
     return TABLE[request.code if isinstance(request, m.AsUser) else _CODES[type(request)]].answers
 
 
-def wrap(key: int | None, request: object) -> m.AsUser:
+def wrap(key: int | None, request: object, token: bytes = b"") -> m.AsUser:
     """The request in the name of a key's user.  Raises BadRequest."""
     data = encode(request)
     pieces = tuple(data[start : start + PIECE_LENGTH] for start in range(0, len(data), PIECE_LENGTH))
-    return m.AsUser(key, code_of(type(request)), pieces)
+    return m.AsUser(key, code_of(type(request)), pieces, token)
 
 
 def unwrap(wrapped: m.AsUser) -> object:

@@ -9,7 +9,16 @@ from typing import Annotated
 from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
-from dfs.protocol.messages.permits import MANAGING, MAX_ATTACHED, MAX_PERMITS, NamedPolicy, Origin, Permit, PolicyName
+from dfs.protocol.messages.permits import (
+    MANAGING,
+    MAX_ATTACHED,
+    MAX_CLAIM_RULES,
+    MAX_PERMITS,
+    NamedPolicy,
+    Origin,
+    Permit,
+    PolicyName,
+)
 from dfs.protocol.values import Address, Name
 
 MAX_USERS = 1000
@@ -21,12 +30,15 @@ MAX_ACCOUNTS = 50  # on one page
 MAX_GUESTS = 256
 MAX_CHOSEN = 128  # bytes of an access key, and of a secret, that a user chose
 MAX_SIGNED = 32 << 10  # bytes of a text whose signature metadata checks
+MAX_SESSION_TOKEN = 2400  # bytes; it fits into Hello, and as text into a cookie
 PIECE_LENGTH = 0xFFFF
 
 UserName = Annotated[str, Text(64)]
 Word = Annotated[str, Text(64)]
 AccessKey = Annotated[str, Text(MAX_CHOSEN)]
-Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_ATTACHED + 1)), Since(6)]
+SessionToken = Annotated[bytes, Blob(MAX_SESSION_TOKEN)]
+"""Of a temporary key (dfs.protocol.security.session_tokens).  Beside one, a key's number is that of its parent."""
+Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_CLAIM_RULES + 1)), Since(6)]
 
 
 class Right(enum.IntFlag):
@@ -285,6 +297,7 @@ class GetSigningKey:
     day: Word
     region: Word
     service: Word
+    token: Annotated[SessionToken, Since(6)] = b""
 
 
 @record
@@ -313,6 +326,7 @@ class CheckSignature:
     text: Annotated[bytes, Blob(MAX_SIGNED)]
     signature: Word
     even_disabled: Annotated[bool, Since(6)] = False
+    token: Annotated[SessionToken, Since(6)] = b""
 
 
 @record
@@ -340,3 +354,4 @@ class AsUser:
     key: U64 | None
     code: U8
     pieces: Annotated[tuple[Annotated[bytes, Blob(PIECE_LENGTH)], ...], AtMost(16)]
+    token: Annotated[SessionToken, Since(6)] = b""

@@ -5,6 +5,7 @@
     noise        the key exchange in Hello, and the cipher of sealed frames
     credentials  what a dialer proves in Hello; sessions
     logins       a user's login, and its S3 secret
+    session_tokens  what a temporary key is, and its secret
     ring         the cluster's keys as one value, and the steps of a rotation
     ring_store   where a node keeps a ring that is newer than its key file
     keys         the key file; the MACs of tickets, of grants and of orders to remove a replica

@@ -15,15 +15,17 @@ TICKET_LIFETIME = 600.0
 
 @frozen
 class Credential:
-    """``optional``: a listener of a release before Noise is spoken to all the same, in the clear."""
+    """``optional``: a listener of a release before Noise is spoken to all the same, in the clear.
+    ``token`` is the session token of a temporary key."""
 
     claim: Claim
     secret: bytes = field(repr=False)
     optional: bool = False
+    token: bytes = b""
 
     @classmethod
-    def of_user(cls, user: str, key: int, secret: bytes) -> Credential:
-        return cls(Claim(ClaimKind.USER, user, key), secret)
+    def of_user(cls, user: str, key: int, secret: bytes, token: bytes = b"") -> Credential:
+        return cls(Claim(ClaimKind.TEMPORARY if token else ClaimKind.USER, user, key), secret, token=token)
 
 
 @lru_cache(1024)  # for each answer of metadata

@@ -3,6 +3,8 @@
 A login is one line: ``login1:USER:KEY@HOST:PORT,...``.  KEY is base32 of the cluster id (16 bytes), key number (8),
 its secret (32) and the first 4 bytes of the SHA-256 of the user's name and these, which find a line that was cut or
 mistyped.  The addresses may be changed by hand, or left out with their ``@``.
+
+A temporary key has its session token in the place of USER, and the number of its parent.
 """
 
 from __future__ import annotations
@@ -12,12 +14,14 @@ import hashlib
 import hmac
 import re
 import struct
+from contextlib import suppress
 from functools import lru_cache
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey
+from dfs.protocol.security import session_tokens
 from dfs.protocol.security.ring import Ring
 
 FIRST_USER_KEY = 1 << 32
@@ -34,19 +38,21 @@ _LINE = re.compile(r"login1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
 
 @frozen
 class Login:
-    """``meta``: the addresses of the cluster's metadata servers, where they are known."""
+    """``meta``: the addresses of the cluster's metadata servers, where they are known.  Only a temporary key has a
+    ``token``."""
 
     cluster: bytes
     user: str
     key: int
     secret: bytes = field(repr=False)
     meta: tuple[str, ...] = ()
+    token: bytes = field(default=b"", repr=False)
 
     def line(self) -> str:
         """For `dfs login` and DFS_LOGIN.  It holds the secret."""
-        key = _KEY.pack(self.cluster, self.key, self.secret)
-        text = base64.b32encode(key + hashlib.sha256(self.user.encode() + key).digest()[:4]).decode().lower()
-        return f"login1:{self.user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
+        user, key = self.session_token or self.user, _KEY.pack(self.cluster, self.key, self.secret)
+        text = base64.b32encode(key + hashlib.sha256(user.encode() + key).digest()[:4]).decode().lower()
+        return f"login1:{user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
 
     @classmethod
     def parse(cls, line: str) -> Login:
@@ -55,12 +61,26 @@ class Login:
             cluster, key, secret = _KEY.unpack_from(base64.b32decode(found[2].upper()))
             login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
             if login.line() == found[0]:
-                return login
+                if not login.user.startswith(session_tokens.TEXT_PREFIX):
+                    return login
+                with suppress(PermissionDenied):
+                    token = session_tokens.from_text(login.user)
+                    return evolve(login, user=session_tokens.read(token).user, token=token)
         raise ValueError("this is not a login: give the whole line that `dfs user add` printed (login1:...)")
 
     @property
     def access_key_id(self) -> str:
-        return access_key_id(self.key)
+        return session_tokens.read(self.token).access_key_id if self.token else access_key_id(self.key)
+
+    @property
+    def session_token(self) -> str:
+        """For S3 clients; "" for a lasting key."""
+        return session_tokens.as_text(self.token) if self.token else ""
+
+    @property
+    def expires_ms(self) -> int | None:
+        """The wall time at which a temporary key ends; None for any other."""
+        return session_tokens.read(self.token).expires_ms if self.token else None
 
     @property
     def secret_access_key(self) -> str:
@@ -92,7 +112,7 @@ def is_chosen(access_key: str) -> bool:
 
 def check_chosen(key: ChosenKey) -> None:
     """Raises BadRequest, which does not repeat the secret."""
-    if not is_chosen(key.access_key):
+    if not is_chosen(key.access_key) or session_tokens.ID.fullmatch(key.access_key):
         hint = f"use 3 to {MAX_CHOSEN} letters, digits and . _ @ + -, but not the form of the ids that dfs gives"
         raise BadRequest(f"{key.access_key[:MAX_CHOSEN]!r} cannot be an access key", hint)
     if not re.fullmatch(rb"[ -~\x80-\xff]{8,%d}" % MAX_CHOSEN, key.secret):
@@ -104,6 +124,14 @@ def key_number(access_key: str) -> int:
     if not _GIVEN.fullmatch(access_key):
         raise PermissionDenied("permission denied: this is not a dfs access key id", "`dfs login --s3` prints yours")
     return int(access_key[3:], 16)
+
+
+def key_and_token(key: str) -> tuple[int, bytes]:
+    """How requests name a key, given its access key id or its session token.  Raises PermissionDenied."""
+    if not key.startswith(session_tokens.TEXT_PREFIX):
+        return key_number(key), b""
+    token = session_tokens.from_text(key)
+    return session_tokens.read(token).parent, token
 
 
 def admin_login(cluster_key: bytes, number: int | None = None) -> Login:

@@ -11,7 +11,8 @@ from dfs.codec.fields import Absent, Blob, Choice, Flag, Items, Layout, Maybe, N
 from dfs.protocol.messages.table import TABLE
 
 GOLDEN = Path(__file__).parent / "golden" / "messages.hex"
-FIRST_MEMBERS = {"JobKind": 5, "RemovalKind": 2, "GrantKind": 3}  # members that came later must not change the samples
+FIRST_MEMBERS = {"JobKind": 5, "RemovalKind": 2, "GrantKind": 3, "ClaimKind": 3}
+"""Members that came later must not change the samples."""
 
 
 def sample(kind: Any, full: bool, numbers: Iterator[int]) -> Any:

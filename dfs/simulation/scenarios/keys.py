@@ -109,6 +109,29 @@ async def policy_changes(env: Environment) -> None:
             await refused(ann.stat("box/file"), PermissionDenied)
 
 
+async def temporary_keys(env: Environment) -> None:
+    """They work under each leader and cluster key, keep to their prefix, and end by their time or with their user."""
+    await _become_user(env)
+    users, operator = (await env.client.enter()).users, env.cluster.login
+    env.cluster.login = await users.add("ann", ["box/:all"])
+    ann, clients = await env.cluster.client().enter(), []
+    for lifetime in (10, None):
+        env.cluster.login = await ann.users.temporary_key(lifetime, "box/in/:all")
+        clients.append(await env.cluster.client().enter())
+    env.cluster.login, (brief, usual) = operator, clients
+    for step in (Rotation.rotate, Rotation.retire):
+        await env.client.change_keys(step)
+        await env.put(name := f"box/in/{step.__name__}")
+        (leader := await env.leader()).crash()
+        leader.start()
+        await env.sleep(env.dice.between(5, 7))
+        check(await usual.read(name) == env.stored[name], f"{name} came back as other bytes")
+        await refused(usual.stat("box/out"), PermissionDenied)
+    await refused(brief.stat(name), PermissionDenied)
+    await users.revoke("ann")
+    await refused(usual.stat(name), PermissionDenied)
+
+
 async def long_read(env: Environment) -> None:
     """A download takes longer than its grant and its ticket last.  Chunk servers end it once the key is revoked."""
     users, admin = (await env.client.enter()).users, env.cluster.login
@@ -151,6 +174,7 @@ SCENARIOS = (
     Scenario("S43", "a node holds a retired key", shut_out, _SMALL),
     Scenario("S43", "protection goes off and on", protection_changes, _SMALL),
     Scenario("S43", "policies change while leaders do", policy_changes, ClusterSettings(chunk_servers=3)),
+    Scenario("S43", "temporary keys outlast leaders", temporary_keys, ClusterSettings(chunk_servers=3)),
     Scenario("S43", "a read outlasts its grant", long_read, _QUIET),
     Scenario("S43", "a server that cannot register checks tickets", unregistered, ClusterSettings(chunk_servers=3)),
 )

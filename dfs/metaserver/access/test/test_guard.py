@@ -120,7 +120,8 @@ class GuardTests(SynchronousTestCase):
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
         cluster |= {m.GetTrends, m.GetSafety, m.GetSpace}
         cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors}  # the lists are cut down to what the user may list
-        self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.Echo, m.GetTicket, m.ReportCorrupt, *cluster})
+        own = {m.GetAccess, m.GetTicket, m.GetTemporaryKey}
+        self.assertEqual(self.allowed(self.user().login), {m.Echo, m.ReportCorrupt, *own, *cluster})
 
     def test_reader(self):
         """Read and list allow no change, by name or by id, and a refusal by id does not tell the name."""

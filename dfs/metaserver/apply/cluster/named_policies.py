@@ -52,6 +52,9 @@ def _remove(state: Transaction, name: str) -> None:
         raise BadRequest(f"the policy {name} is built in, and cannot be removed")
     for (user,) in state.keys(USERS, MAX_USERS + 1):
         account = state.account(user)
-        if account and name in (*account.terms.policies, *(key.info.terms.policy for key in account.keys)):
+        if account and name in account.policies:
+            if account.provider:
+                sentence = f"the policy {name} is in use by the provider {account.provider.name}"
+                raise BadRequest(sentence, hint="run `dfs sso add` again without that rule")
             raise BadRequest(f"the policy {name} is in use by {user}", hint="detach it, or revoke the key that has it")
     state.put(NAMED_POLICIES, name, None)

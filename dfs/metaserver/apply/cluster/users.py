@@ -48,13 +48,13 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
         named_policies.check_exist(state, command.terms.policies)
         account = evolve(account, terms=command.terms)
     if command.replaces is not None:
-        _end_keys(state, account, [_key(account, command.replaces)])
+        end_keys(state, account, [_key(account, command.replaces)])
         account = _account(state, name)
     if len(account.keys) >= (most := MAX_KEYS if state.has_level(6) else FORMER_MAX_KEYS):
         raise BadRequest(f"{name} has {most} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
-            if any(key.info.access_key == chosen for key in _account(state, other).keys):
+            if (theirs := state.account(other)) and any(key.info.access_key == chosen for key in theirs.keys):
                 hint = f"revoke it first: `dfs user revoke {other} --key {chosen}`"
                 raise FileExists(f"{other} has the access key {chosen} already", hint)
     info = command.key.info
@@ -103,10 +103,9 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
         raise BadRequest("admin always has a key, which follows from the cluster's", hint)
     if command.key is not None and not ended:
         raise FileNotFound(f"{command.name} has no such key", hint="`dfs user list` shows the keys")
-    _end_keys(state, _as_own(account), ended)
+    end_keys(state, _as_own(account), ended)
     if command.remove:
-        state.put_account(command.name, None)
-        state.put(schema.ACCESS, evolve(state.access(), users=state.access().users - 1))
+        remove_account(state, command.name)
     return Done()
 
 
@@ -115,7 +114,7 @@ def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
     account = state.account(command.name)
     if account is not None and command.former in account.keys:
         if command.key is None:
-            _end_keys(state, account, [command.former])
+            end_keys(state, account, [command.former])
         else:
             keys = tuple(command.key if key == command.former else key for key in account.keys)
             state.put_account(command.name, evolve(account, keys=keys))
@@ -181,7 +180,7 @@ def _end_own_policy(state: Transaction, key: KeyRecord) -> None:
         state.put(schema.NAMED_POLICIES, key.info.terms.policy, None)
 
 
-def _end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
+def end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
     for each in ended:
         _end_own_policy(state, each)
     state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
@@ -191,7 +190,7 @@ def _end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]
 
 def _account(state: Transaction, name: str) -> AccountRecord:
     account = state.account(name)
-    if account is None and name != ADMIN.name:
+    if (account is None and name != ADMIN.name) or (account and account.provider):
         raise FileNotFound(f"there is no user {quoted(name)}", hint="`dfs user list` shows them")
     return account or AccountRecord(ADMIN)
 
@@ -200,11 +199,21 @@ def _new_account(state: Transaction, user: User) -> AccountRecord:
     _check(state, user)
     if user.name == ADMIN.name or state.account(user.name) is not None:
         raise FileExists(f"there is a user {user.name} already", hint=f"`dfs user key {user.name}` makes a new key")
+    count_account(state)
+    return AccountRecord(user)
+
+
+def count_account(state: Transaction) -> None:
+    """Count a new one, if there is room for it."""
     access = state.access()
     if access.users >= MAX_USERS:
         raise BadRequest(f"there are {MAX_USERS} users already", hint="remove some with `dfs user remove`")
     state.put(schema.ACCESS, evolve(access, users=access.users + 1))
-    return AccountRecord(user)
+
+
+def remove_account(state: Transaction, name: str) -> None:
+    state.put_account(name, None)
+    state.put(schema.ACCESS, evolve(state.access(), users=state.access().users - 1))
 
 
 def _check(state: Transaction, user: User) -> None:

@@ -195,8 +195,7 @@ def _is_granted(state: Transaction, folder: str) -> bool:
     for (name,) in state.keys(USERS, MAX_USERS + 1):
         account = state.account(name)
         assert account is not None
-        names = (*account.terms.policies, *(key.info.terms.policy for key in account.keys))
-        policies = filter(None, (state.get(NAMED_POLICIES, each) for each in names if each))
+        policies = filter(None, (state.get(NAMED_POLICIES, each) for each in account.policies))
         prefixes = [permit.prefix for policy in policies for permit in policy.for_user(name).allowed]
         if any(prefix.startswith(folder) for prefix in (*prefixes, *(rule.prefix for rule in account.user.rules))):
             return True

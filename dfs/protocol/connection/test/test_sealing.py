@@ -27,7 +27,7 @@ LOGIN = Credential.of_user("reader", 7, SECRET)
 
 
 def login(credential=LOGIN, server=META):
-    listener = Handshake(server, Purpose.CONTROL, b"l" * 64, 6, "", False, lambda claim: SECRET)
+    listener = Handshake(server, Purpose.CONTROL, b"l" * 64, 6, "", False, lambda claim, token: SECRET)
     return sides(evolve(CLIENT, credential=credential), server)[0], listener
 
 

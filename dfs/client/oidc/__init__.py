@@ -1,0 +1,9 @@
+"""What the command and the gateway both know of OpenID Connect (doc/sso.md).
+
+::
+
+    fetch       one JSON answer over HTTP, bounded in size and time
+    discovery   the addresses that a provider publishes
+    claims      pure: rules, and the person that a token's claims describe
+    device      `dfs login --sso`: the device flow, through a gateway
+"""

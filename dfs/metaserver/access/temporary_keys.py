@@ -1,0 +1,80 @@
+"""What a temporary key may do now.  Its token says whose it is, and the present accounts say what rights that gives."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from attrs import evolve
+
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables.accounts import Accounts
+from dfs.metaserver.tables.policy_rights import narrowed, with_policies, without_admin, without_managing
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages import Person, Provider, User
+from dfs.protocol.security import session_tokens
+from dfs.protocol.security.logins import Login
+from dfs.protocol.security.session_tokens import Reach, TemporaryKey
+
+GRACE_MS = 3600_000
+"""So long an S3 request that began in time can go on after its key has expired."""
+
+MAX_REMEMBERED = 1024  # keys whose rights were worked out
+
+
+class TemporaryKeys:
+    """The methods raise PermissionDenied."""
+
+    def __init__(self, services: Services) -> None:
+        self._services, self._parents = services, UserKeys(services)
+        self._accounts: Accounts | None = None
+        self._remembered = lru_cache(MAX_REMEMBERED)(self._rights)
+
+    def login(self, token: bytes) -> Login:
+        self.owner(token)
+        key = session_tokens.read(token)
+        parent = self._parents.login(key.parent)
+        return evolve(parent, user=key.user, secret=session_tokens.secret_of(token, parent.secret), token=token)
+
+    def owner(self, token: bytes, grace_ms: int = 0) -> User:
+        """With the rights that the key has."""
+        key = session_tokens.read(token)
+        if self._services.wall_ms() >= key.expires_ms + grace_ms:
+            raise _ended(key, "has expired")
+        if self._parents.find(key.parent) is None:  # admin's key is retired without a change of the accounts
+            raise _ended(key, "was revoked")
+        if self._accounts is not self._services.machine.accounts:
+            self._accounts = self._services.machine.accounts
+            self._remembered.cache_clear()
+        return self._remembered(token)
+
+    def _rights(self, token: bytes) -> User:
+        """Whoever has a user's secret can sign any token.  So only a provider's token is believed about a person."""
+        key, accounts = session_tokens.read(token), self._services.machine.accounts
+        session_tokens.secret_of(token, self._parents.login(key.parent).secret)
+        user = self._parents.owner(key.parent)
+        provider = accounts.by_name[user.name].provider if user.name in accounts.by_name else None
+        if provider and key.person:
+            user = rights_of_person(accounts, provider, key.person)
+        elif provider or key.person or key.user != user.name or key.reach is not Reach.FILES:
+            raise _ended(key, "was not issued by this cluster")
+        if key.policy is not None:
+            user = narrowed(user, key.policy.for_user(key.person.unique_name if key.person else user.name))
+        if key.reach is Reach.FILES:
+            return without_managing(user)
+        return user if key.reach is Reach.ADMIN else without_admin(user)
+
+
+def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> User:
+    """Raises PermissionDenied."""
+    names = sorted({rule.policy for rule in provider.rules if rule.condition in person.conditions})
+    if not names:
+        hint = "ask an admin; `dfs sso list` shows the rules"
+        raise PermissionDenied(f"permission denied: no rule gives {person.name} access", hint)
+    return with_policies(User(person.name), [accounts.policies[name].for_user(person.unique_name) for name in names])
+
+
+def _ended(key: TemporaryKey, how: str) -> PermissionDenied:
+    if key.reach is Reach.FILES:
+        return PermissionDenied(f"permission denied: the temporary key {key.access_key_id} {how}", "get a new one")
+    return PermissionDenied(f"permission denied: the sign-in of {key.user} {how}", "run `dfs login --sso URL` again")

@@ -1,0 +1,89 @@
+"""Requests about providers and temporary keys; see dfs.protocol.messages.sign_on.  Who may ask was checked before."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from dfs.metaserver.access.temporary_keys import TemporaryKeys
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.apply import commands
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables.accounts import Accounts
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.messages.sign_on import DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS
+from dfs.protocol.security import session_tokens
+from dfs.protocol.security.session_tokens import Reach, TemporaryKey
+
+LEVEL = 6  # from which every member reads session tokens
+
+
+class SignOnRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._leading = services, leading
+        self._keys, self._temporary = UserKeys(services), TemporaryKeys(services)
+
+    async def list_providers(self, request: m.ListProviders) -> m.Registrations:
+        found = (await self._accounts()).providers().values()
+        return m.Registrations(tuple(m.Registration(each, self._keys.unseal_chosen(key)) for each, key in found))
+
+    async def set_provider(self, request: m.SetProvider) -> m.Done:
+        provider, secret, kept = request.registration.provider, request.registration.secret, 0
+        if (known := (await self._accounts()).providers().get(provider.name)) and not request.revoke:
+            former, key = known
+            is_same = (former.issuer, former.client_id) == (provider.issuer, provider.client_id)
+            kept = key.info.number if is_same and self._keys.unseal_chosen(key) == secret else 0
+        new = self._keys.new(0, m.ChosenKey("", secret), m.KeySettings())
+        command = commands.SetProvider(request.operation, provider, new, kept)
+        return await self._services.database.propose(command, m.Done)
+
+    async def remove_provider(self, request: m.RemoveProvider) -> m.Done:
+        return await self._services.database.propose(request, m.Done)
+
+    async def temporary_key(self, request: m.GetTemporaryKey, user: m.User) -> m.IssuedKey:
+        """It expires no later than the key that asks."""
+        await self._leading().feature_level.require(LEVEL)
+        accounts = await self._accounts()
+        key = self._new(request.key, user.name, request.wish, MAX_LIFETIME_MS)
+        if request.token:
+            asking = session_tokens.read(request.token)
+            if asking.reach is Reach.FILES:
+                raise PermissionDenied("permission denied: a temporary key cannot create keys", "use a lasting key")
+            key, end_ms = evolve(key, parent=asking.parent, person=asking.person), asking.expires_ms
+        else:
+            end_ms = accounts.by_key[request.key][1].info.expires_ms if request.key in accounts.by_key else 0
+        return self._issue(evolve(key, expires_ms=min(key.expires_ms, end_ms or key.expires_ms)))
+
+    async def admit_person(self, request: m.AdmitPerson, user: m.User) -> m.IssuedKey:
+        person = request.person
+        provider, parent = (await self._accounts()).providers().get(request.provider, (None, None))
+        if not (provider and parent and (provider.issuer, provider.client_id) == (request.issuer, request.client_id)):
+            raise PermissionDenied(f"permission denied: the provider {request.provider} was removed or replaced")
+        if not all(name.startswith(f"{provider.name}:") for name in (person.name, person.unique_name)):
+            raise BadRequest("the name of a person must begin with that of the provider")
+        wish = request.wish or m.KeyWish(provider.lifetime_ms)
+        reach = Reach.FILES if request.wish else Reach.ADMIN if user.admin else Reach.SIGN_IN
+        key = self._new(parent.info.number, person.name, wish, provider.lifetime_ms)
+        return self._issue(evolve(key, reach=reach, person=person))
+
+    def _new(self, parent: int, user: str, wish: m.KeyWish, longest_ms: int) -> TemporaryKey:
+        if wish.lifetime_ms > longest_ms:
+            raise BadRequest(f"these temporary keys last at most {longest_ms // 1000} s", "ask for a shorter time")
+        expires_ms = self._services.wall_ms() + (wish.lifetime_ms or min(DEFAULT_LIFETIME_MS, longest_ms))
+        number = int.from_bytes(self._services.runtime.entropy(8))
+        policy = wish.policy and evolve(wish.policy, name="", text="", origin="")
+        return TemporaryKey(number, parent, user, expires_ms, Reach.FILES, wish.label, policy)
+
+    def _issue(self, key: TemporaryKey) -> m.IssuedKey:
+        """Raises PermissionDenied for a key that would not work."""
+        token = session_tokens.sign(key, self._keys.login(key.parent).secret)
+        return m.IssuedKey(token, self._temporary.login(token).secret)
+
+    async def _accounts(self) -> Accounts:
+        """As new as this call."""
+        return await self._services.database.read(lambda _: self._services.machine.accounts)
