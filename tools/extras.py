@@ -2,8 +2,8 @@
 
     python tools/extras.py [--system]
 
-Playwright goes into .venv, and axe-core and MinIO into .build/.  With --system, Debian's packages are installed too,
-and root gets a small system in .build/ for the laboratory to boot.
+Playwright goes into .venv, and axe-core, an OpenID provider and MinIO into .build/.  With --system, Debian's packages
+are installed too, and root gets a small system in .build/ for the laboratory to boot.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
@@ -15,10 +15,12 @@ import os
 import platform
 import shutil
 import tomllib
+from pathlib import Path
 
 from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
 
 AXE = ROOT / ".build" / "axe"
+OIDC = ROOT / ".build" / "oidc"
 MINIO = ROOT / ".build" / "minio"
 SYSTEM = ROOT / ".build" / "system"
 PACKAGES = {
@@ -65,10 +67,11 @@ def install_playwright() -> None:
             could_not("Playwright")
 
 
-def install_axe() -> None:
-    if not (AXE / "node_modules" / "axe-core" / "axe.min.js").exists():
-        if not run(["npm", "install", "--no-audit", "--no-fund", "--prefix", str(AXE), "axe-core@4"], APT_TIMEOUT):
-            could_not("axe-core, which comes by npm,")
+def install_by_npm(package: str, version: int, folder: Path) -> None:
+    if not (folder / "node_modules" / package / "package.json").exists():
+        npm = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(folder)]
+        if not run([*npm, f"{package}@{version}"], APT_TIMEOUT):
+            could_not(f"{package}, which comes by npm,")
 
 
 def install_minio() -> None:
@@ -103,7 +106,8 @@ def main() -> None:
         install_packages()
         install_system()
     install_playwright()
-    install_axe()
+    install_by_npm("axe-core", 4, AXE)
+    install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
     install_minio()
 
 

@@ -99,10 +99,11 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row(
             "login",
             "commands.login:LOGIN",
-            "Read a login from the terminal or stdin, and save it.",
+            "Save a login from the terminal or stdin, or sign in with a provider.",
         ),
         Row("logout", "commands.login:LOGOUT", "Forget the saved login."),
         Row("user", "commands.user:USER", "Add users, change their rights, or revoke their keys."),
+        Row("sso", "commands.sso:SSO", "Let people and jobs sign in with an OpenID Connect provider."),
         Row("public", "commands.public:PUBLIC", "Show or change what anyone may do through S3 without a key."),
         Row("cors", "commands.cors:CORS", "Show or change which web pages may use a bucket."),
         Row("protect", "commands.user:PROTECT", "Require a login, or open the cluster to everyone."),

@@ -4,6 +4,7 @@ tap          ``twistd dfs-s3``: options, and the checks before the start
 server       listens, and passes each request to S3 or to the console
 s3/          the S3 API
 minio/       MinIO's admin API, for `mc`
+sso/         STS, and signing in with OpenID Connect
 console/     the web console and the metrics
 notify/      notifications of problems, by webhook or command
 spread/      further processes for a busy gateway of `dfs serve`

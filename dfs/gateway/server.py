@@ -25,6 +25,8 @@ from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
 from dfs.gateway.spread.first import First
 from dfs.gateway.spread.further import Further
+from dfs.gateway.sso.directory import Directory
+from dfs.gateway.sso.sts import Sts, is_for_sts
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint
@@ -57,7 +59,9 @@ class Gateway(Service):
         self._first = First(http, certificate, waited) if ledger.is_shared and not ledger.row else None
         self._further = Further(http, waited) if ledger.row else None
         self._s3 = S3(self.services)
-        self._console, self._reporter = Console(self.services), Reporter(self.services)
+        self._directory = directory = Directory(self.services)
+        self._sts = Sts(self.services, directory)
+        self._console, self._reporter = Console(self.services, directory), Reporter(self.services, directory.outages)
         all_clears = AllClearFile(RealDisk(), self.services.runtime.threads, default_state_folder())
         self._probes, self._notifier = Probes(self.services), Notifier(self.services, all_clears)
 
@@ -69,6 +73,8 @@ class Gateway(Service):
             self.services.forget_signing_keys()
         if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):
             return await minio.respond(self.services, request)
+        if request.path == "/" and is_for_sts(request) and not self._s3.hosted_bucket(request):
+            return await self._sts.respond(request)
         if is_probe(request) and not self._s3.hosted_bucket(request):
             return await self._probes.respond(request)
         if is_for_console(request) and not self._s3.hosted_bucket(request):
@@ -116,6 +122,7 @@ class Gateway(Service):
         if self._first:
             self._first.start()
         self._reporter.start([port.getHost() for port in self.ports])
+        self._directory.start()
         self._notifier.start(self._reporter.name)
 
     def stopService(self) -> Deferred[None]:
@@ -138,5 +145,6 @@ class Gateway(Service):
         for connection in list(http.connections):
             connection.cut()
         await pause(reactor, 0.0)  # the connections end in the reactor's next turn
+        self._directory.stop()
         await self._reporter.stop()
         await self.services.close()

@@ -53,7 +53,8 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
         raise CommandFailed(
             "the console needs a login", "run `dfs login`, or `dfs login --key-file PATH` to log in as admin", 7
         )
-    ticket = Token(login.access_key_id, day_of(now), int(now) + LIFETIMES["ticket"], int.from_bytes(runtime.entropy(8)))
+    key = login.session_token or login.access_key_id
+    ticket = Token(key, day_of(now), int(now) + LIFETIMES["ticket"], int.from_bytes(runtime.entropy(8)))
     ticket = ticket.signed(login.signing_key(ticket.day, *SCOPE), "ticket")
     url = f"{gateway.rstrip('/').removesuffix('/_console')}/_console/#login={ticket}"
     if options.json:

@@ -19,7 +19,7 @@ from dfs.cli.commands.endpoint import Endpoint, find_endpoint
 from dfs.cli.commands.user import describe, rights, s3_exports, secrets
 from dfs.cli.connect import cluster_folder, folder_login, key_login, meta_addresses, open_client, read_cluster_file
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.output import print_json
+from dfs.cli.output import print_json, printable, show_time
 from dfs.client import logins
 from dfs.client.logins import Login
 from dfs.runtime.interfaces import Runtime
@@ -69,6 +69,11 @@ def peek_stdin() -> bytes:
 async def login(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """A new login is saved only once the cluster has accepted it.  One on stdin with --show or --s3 is not saved."""
     new: Login | None = options.login
+    if options.sso is not None:
+        new = await _sign_in(options, runtime)
+        if options.s3:  # only the gateway is asked, since the other servers may be out of reach
+            _print_s3(options, new, Endpoint(options.sso.rstrip("/").removesuffix("/_console")))
+            return 0
     addresses = meta_addresses(options, settings, META, new)
     async with open_client(addresses, settings, runtime, new or folder_login(options, addresses)) as client:
         access = await client.users.whoami()
@@ -79,18 +84,39 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
         logins.make_default(evolve(new, meta=tuple(addresses)))
         if os.environ.get("DFS_LOGIN"):
             print("dfs: DFS_LOGIN is set and overrides the saved login", file=sys.stderr)
-    if options.json and options.s3:
-        print_json({**secrets(client.login), "endpoint": endpoint.url or None, "authority": endpoint.authority or None})
+    if options.s3:
+        _print_s3(options, client.login, endpoint)
     elif options.json:
         print_json(describe(access.user))
-    elif options.s3:
-        print(f"These are the S3 keys of the user {access.user.name}.", file=sys.stderr, flush=True)
-        if endpoint.authority:
-            print(f"For HTTPS, trust the cluster's authority: {endpoint.authority}", file=sys.stderr, flush=True)
-        print("\n".join([s3_exports(client.login), *endpoint.exports()]))
     else:
-        print(f"logged in as {access.user.name} at {','.join(addresses)}; rights: {rights(access.user)}")
+        where = ",".join(addresses) + _until(client.login)
+        print(f"logged in as {access.user.name} at {where}; rights: {rights(access.user)}")
     return 0
+
+
+async def _sign_in(options: argparse.Namespace, runtime: Runtime) -> Login:
+    from dfs.client.oidc import device, discovery
+
+    def show(address: str, code: str) -> None:
+        if options.sso.startswith("http:") and not discovery.is_loopback(options.sso):
+            print("dfs: the login will travel unencrypted; prefer the gateway's https address", file=sys.stderr)
+        print(f"Open {printable(address)} and confirm the code {printable(code)}", file=sys.stderr, flush=True)
+
+    return await device.sign_in(runtime, options.sso, options.provider, show)
+
+
+def _until(login: Login) -> str:
+    return f" until {show_time(login.expires_ms)}" if login.expires_ms else ""
+
+
+def _print_s3(options: argparse.Namespace, login: Login, endpoint: Endpoint) -> None:
+    if options.json:
+        print_json({**secrets(login), "endpoint": endpoint.url or None, "authority": endpoint.authority or None})
+        return
+    print(f"These are the S3 keys of the user {login.user}{_until(login)}.", file=sys.stderr, flush=True)
+    if endpoint.authority:
+        print(f"For HTTPS, trust the cluster's authority: {endpoint.authority}", file=sys.stderr, flush=True)
+    print("\n".join([s3_exports(login), *endpoint.exports()]))
 
 
 def _local_url(options: argparse.Namespace, addresses: list[str]) -> str:
@@ -110,7 +136,10 @@ async def logout(options: argparse.Namespace, settings: Settings, runtime: Runti
 
 
 def _login_flags(parser: Parser) -> None:
-    parser.add_argument("--key-file", metavar="PATH", help="log in as admin with the cluster key")
+    way = parser.add_mutually_exclusive_group()
+    way.add_argument("--key-file", metavar="PATH", help="log in as admin with the cluster key")
+    way.add_argument("--sso", metavar="URL", help="sign in with your provider, through the gateway at this address")
+    parser.add_argument("--provider", default="", metavar="NAME", help="with --sso, if the cluster has several")
     parser.add_argument(
         "--show", action="store_true", help="show the user and rights of your login, or of one on stdin"
     )
@@ -120,7 +149,9 @@ def _login_flags(parser: Parser) -> None:
 
 
 def _read_login(options: argparse.Namespace) -> None:
-    options.login = new_login(options)
+    if options.provider and options.sso is None:
+        raise UsageError("--provider needs --sso", "as in `dfs login --sso https://nas:9443 --provider NAME`")
+    options.login = new_login(options) if options.sso is None else None
 
 
 LOGIN = Command(login, _login_flags, before=_read_login)

@@ -50,19 +50,22 @@ def rights(user: User, terms: UserTerms = NO_TERMS) -> str:
     return "(disabled) " * terms.disabled + ("everything" if user.admin else printable(" ".join(words)) or "none")
 
 
-def secrets(login: Login) -> dict[str, str]:
+def secrets(login: Login) -> dict[str, Any]:
     """For ``--json``."""
     return {
         "user": login.user,
         "login": login.line(),
         "access_key_id": login.access_key_id,
         "secret_access_key": login.secret_access_key,
-    }
+    } | _given(session_token=login.session_token, expires_ms=login.expires_ms)
 
 
 def s3_exports(login: Login) -> str:
     """Its S3 keys, as lines for a shell."""
-    return f"export AWS_ACCESS_KEY_ID={login.access_key_id}\nexport AWS_SECRET_ACCESS_KEY={login.secret_access_key}"
+    keys = _given(
+        ACCESS_KEY_ID=login.access_key_id, SECRET_ACCESS_KEY=login.secret_access_key, SESSION_TOKEN=login.session_token
+    )
+    return "\n".join(f"export AWS_{name}={value}" for name, value in keys.items())
 
 
 async def user(client: Client, options: argparse.Namespace) -> int:

@@ -11,6 +11,7 @@ settings   the settings of a bucket
 access     users, keys, quotas
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it
+sign_on    single sign-on, and temporary keys
 sessions   who is signed in
 tokens     pure: signed text for tickets, sessions and links
 static/    the pages: plain JavaScript modules that need no build

@@ -18,7 +18,7 @@ from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, endpoint, versions_in
-from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions
@@ -133,7 +133,8 @@ async def share(call: Call) -> Document:
         raise HttpError(400, "A link must last between one second and seven days.")
     info = (await call.fs.open(call.text("name"))).info  # only who may read may share
     key = await (await call.services.client()).users.signing_key(call.access_key, day_of(now), *SCOPE)
-    token = Token(call.access_key, day_of(now), int(now) + seconds, info.file_id).signed(key, "link")
+    expires = int(min(now + seconds, end_of(call.access_key)))
+    token = Token(call.access_key, day_of(now), expires, info.file_id).signed(key, "link")
     label = quote(info.name.rpartition("/")[2].strip("."))  # for people and wget
     return {"link": f"{endpoint(call.services, call.request)}/_share/{token}/{label}", "until": 1000 * token.expires}
 

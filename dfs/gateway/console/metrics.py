@@ -7,7 +7,7 @@ Once an hour it also records the used space, for the Growth page.
 from __future__ import annotations
 
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -23,7 +23,7 @@ from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
-from dfs.protocol.messages import ReportGateway, SpaceSample
+from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
 from dfs.runtime.address import Address
 from dfs.runtime.ledger import Column
 
@@ -35,8 +35,8 @@ _log = Logger()
 
 
 class Reporter:
-    def __init__(self, services: Services) -> None:
-        self._services = services
+    def __init__(self, services: Services, outages: Callable[[], tuple[Outage, ...]] = tuple) -> None:
+        self._services, self._outages = services, outages
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
@@ -92,7 +92,8 @@ class Reporter:
                 in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url))
+            outages = self._outages()
+            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url, outages))
             if not stopping:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 

@@ -9,6 +9,7 @@ import json
 from collections.abc import Callable, Coroutine
 from importlib.resources import files as package_files
 from typing import Any
+from urllib.parse import urlencode
 
 from attrs import evolve
 
@@ -16,7 +17,7 @@ from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.client.health import Health, ProblemKind
-from dfs.gateway.console import access, archive, details, files, past, settings, trash
+from dfs.gateway.console import access, archive, details, files, past, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, sentence_of, within
 from dfs.gateway.console.cluster import growth, health, notifications
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
@@ -24,10 +25,12 @@ from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.services import Services
-from dfs.protocol.messages import Right, User
+from dfs.gateway.sso.directory import Directory
+from dfs.protocol.messages import Right, User, is_provider_name
 from dfs.runtime.errors import SettingError
 
 PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
+CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_WAIT = 10.0
 SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
 NAMING = (ProblemKind.MIRROR, ProblemKind.OTHER)  # the problems whose subject may tell of a folder
@@ -91,6 +94,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST user": access.add_user,
     "POST remove-user": access.remove_user,
     "POST key": access.add_key,
+    "POST temporary-key": sign_on.temporary_key,
     "POST revoke": access.revoke_key,
     "POST rights": access.change_rights,
     "POST attach": access.attach,
@@ -131,9 +135,16 @@ def _refusal(error: Exception) -> Response:
     return Response(status, headers, f"{sentence_of(error)}\n".encode())
 
 
+async def _without_session(request: Request) -> object:
+    """The arguments of a call that signs in."""
+    if "x-dfs-token" not in request.headers:  # another site's form cannot send it
+        raise HttpError(403, f"Sign in at {PAGES}.")
+    return await read_json(request)
+
+
 class Console:
-    def __init__(self, services: Services) -> None:
-        self._services = services
+    def __init__(self, services: Services, directory: Directory) -> None:
+        self._services, self._sign_on = services, sign_on.SignOn(services, directory)
         self._sessions, self._health = Sessions(services), health.SafetyPage(services)
         folder = package_files("dfs.gateway.console") / "static"
         self._static = {each.name: each.read_bytes() for each in folder.iterdir()}
@@ -161,6 +172,8 @@ class Console:
             return await files.shared(request, (await self._services.client()).acting_as(link.access_key), link.subject)
         if not path.startswith(PAGES):
             return Response(302, {"Location": f".{PAGES}"})
+        if is_provider_name(provider := path.removeprefix(CALLBACK)):
+            return Response(302, {"Location": f"../#sso={provider}&{urlencode(request.query)}"})
         name = path.removeprefix(PAGES) or "index.html"
         if name not in self._static:
             raise HttpError(404, f"There is no such page. The console is at {PAGES}.")
@@ -169,6 +182,8 @@ class Console:
     async def _api(self, request: Request, route: str) -> Response:
         if route == "POST login":
             return await self._login(request)
+        if route in self._sign_on.calls:
+            return _json(await self._sign_on.calls[route](await _without_session(request)))
         session, signer = await self._sessions.by_cookie(request)
         request.share.trust()
         if route == "GET session":
@@ -189,11 +204,12 @@ class Console:
         return answer if isinstance(answer, Response) else _json(answer)
 
     async def _login(self, request: Request) -> Response:
-        if "x-dfs-token" not in request.headers:  # another site's form cannot send it
-            raise HttpError(403, f"Sign in at {PAGES}.")
-        given = await read_json(request)
+        given = await _without_session(request)
         if isinstance(given, dict) and "ticket" in given:
             signer = await self._sessions.by_ticket(argument(given, "ticket", str))
+        elif isinstance(given, dict) and "provider" in given:
+            login = await self._sign_on.finish(given)
+            signer = await self._sessions.by_secret(login.session_token, login.secret_access_key)
         else:
             signer = await self._sessions.by_secret(*(argument(given, key, str).strip() for key in ("key", "secret")))
         session = self._sessions.begin(signer)

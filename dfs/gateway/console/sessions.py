@@ -16,14 +16,14 @@ from attrs import field, frozen
 
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.gateway.console.call import within
-from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN, User
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
 
 MAX_REMEMBERED = 1024  # keys
-MAX_TICKETS = 32  # of one key that were used and have not ended
+MAX_TICKETS = 32  # of one user that were used and have not ended
 WAIT = 3.0  # seconds until the cluster counts as away
 WRONG_KEY = "This key is wrong, or was revoked."
 FOR_ADMINS = " Admins can sign in only at a gateway that runs as an admin."
@@ -58,7 +58,7 @@ class Sessions:
         self._cookie = f"dfs-{services.login.cluster.hex()[:8]}"  # cookies do not tell the ports of a host apart
         self._advice = "" if services.login.user == ADMIN.name else FOR_ADMINS
         self._seen: dict[tuple[str, str], Signer] = {}
-        self._used: set[Token] = set()
+        self._used: dict[Token, str] = {}  # tickets, and their users
 
     async def _signer(self, access_key: str, day: str) -> Signer | None:
         async def ask() -> Signer:
@@ -66,6 +66,8 @@ class Sessions:
             key = await own.users.signing_key(access_key, day, *SCOPE)
             return Signer((await own.acting_as(access_key).users.whoami()).user, access_key, day, key)
 
+        if end_of(access_key) <= self._now():
+            return None
         known = self._seen.get((access_key, day))
         login = self._services.login
         if access_key == login.access_key_id and login.user == ADMIN.name:
@@ -95,10 +97,10 @@ class Sessions:
     async def by_ticket(self, text: str) -> Signer:
         """A gateway takes a ticket once: it stands in a command line and in the browser's history."""
         ticket, signer = await self.check(text, "ticket")
-        self._used = {each for each in self._used if each.expires > self._now()}
-        if ticket in self._used or sum(each.access_key == ticket.access_key for each in self._used) >= MAX_TICKETS:
+        self._used = {each: user for each, user in self._used.items() if each.expires > self._now()}
+        if ticket in self._used or [*self._used.values()].count(signer.user.name) >= MAX_TICKETS:
             raise HttpError(401, ENDED["ticket"])
-        self._used.add(ticket)
+        self._used[ticket] = signer.user.name
         return signer
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
@@ -110,7 +112,7 @@ class Sessions:
                 login = Login.parse(secret)
             except ValueError:
                 raise HttpError(401, "This login line is not complete. Paste all of it.") from None
-            access_key, secret = login.access_key_id, login.secret_access_key
+            access_key, secret = login.session_token or login.access_key_id, login.secret_access_key
         signer = await self._signer(access_key, day_of(self._now()))
         if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
             raise HttpError(401, WRONG_KEY + self._advice)
@@ -132,7 +134,7 @@ class Sessions:
         raise HttpError(401, WRONG_KEY + self._advice)
 
     async def by_cookie(self, request: Request) -> tuple[Token, Signer]:
-        found = re.search(rf"(?:^|[;, ]){self._cookie}=([\w.]*)", request.headers.get("cookie", ""))
+        found = re.search(rf"(?:^|[;, ]){self._cookie}=([\w.~]*)", request.headers.get("cookie", ""))
         session, signer = await self.check(found[1] if found else "", "session")
         sent = request.headers.get("x-dfs-token", "").encode()
         if request.method not in ("GET", "HEAD") and not hmac.compare_digest(sent, header_token(session).encode()):

@@ -7,10 +7,15 @@ ends when the key is revoked.  The purpose is part of the MAC: a shared link is 
 from __future__ import annotations
 
 import hmac
+import math
 import re
 import time
+from contextlib import suppress
 
 from attrs import evolve, frozen
+
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.security import session_tokens
 
 SCOPE = ("dfs", "console")
 """Region and service of the signing key."""
@@ -18,16 +23,24 @@ SCOPE = ("dfs", "console")
 LIFETIMES = {"ticket": 300, "session": 12 * 3600, "link": 7 * 86400}
 """Seconds at most, by purpose."""
 
-_TOKEN = re.compile(r"(\w{1,32})\.(\d{8})\.(\d{1,12})\.([0-9a-f]{1,16})\.([0-9a-f]{32})", re.ASCII)
+_TOKEN = re.compile(r"([\w~]{1,4000})\.(\d{8})\.(\d{1,12})\.([0-9a-f]{1,16})\.([0-9a-f]{32})", re.ASCII)
 
 
 def day_of(wall_time: float) -> str:
     return time.strftime("%Y%m%d", time.gmtime(wall_time))
 
 
+def end_of(access_key: str) -> float:
+    """The wall time at which a temporary key expires; infinite for anything else."""
+    with suppress(PermissionDenied):
+        return session_tokens.read(session_tokens.from_text(access_key)).expires_ms / 1000
+    return math.inf
+
+
 @frozen
 class Token:
-    """``subject`` is the file id of a link, else a random number."""
+    """``subject`` is the file id of a link, else a random number.  For a temporary key, ``access_key`` is its session
+    token."""
 
     access_key: str
     day: str

@@ -55,7 +55,7 @@ class Evidence:
             return False
         layout = health.layout
         match problem.kind:
-            case ProblemKind.NO_LEADER | ProblemKind.MIRROR | ProblemKind.CLOCK:
+            case ProblemKind.NO_LEADER | ProblemKind.MIRROR | ProblemKind.CLOCK | ProblemKind.PROVIDER:
                 return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True

@@ -67,6 +67,7 @@ class GatewayCase(SynchronousTestCase):
     def boto(self, keys, **options):
         def send(request, **_):
             body = request.body.read() if hasattr(request.body, "read") else request.body or b""
+            body = body.encode() if isinstance(body, str) else body
             answer = self.ask(request.method, request.url, body, request.headers)
             raw = io.BytesIO(answer.content)
             raw.stream = lambda: [answer.content]

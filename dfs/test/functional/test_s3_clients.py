@@ -22,7 +22,7 @@ class ClientTests(SynchronousTestCase):
             raise SkipTest("; ".join(missing))
 
     def test_python_clients(self):
-        """aws, boto3, pandas, pyarrow, s3cmd and s3fs do their ordinary work."""
+        """aws, boto3, pandas, pyarrow, pyiceberg, s3cmd and s3fs do their ordinary work."""
         self.run_scripts(SCRIPTS.keys() - CONDA_FORGE)
 
     def test_other_clients(self):

@@ -1,11 +1,12 @@
 // The page of admins: users with their rights and keys, policies, buckets with their quotas.
 
 import { newFolder } from "./actions.js";
-import { get, post, session } from "./api.js";
+import { get, post } from "./api.js";
+import { keyDialog } from "./keys.js";
 import { folderLink, settingsLink } from "./links.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import {
-  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
+  button, cells, choice, date, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
 } from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
@@ -152,24 +153,7 @@ function newUser() {
   });
 }
 
-function showKey(name, { key, secret, login }) {
-  const { endpoint } = session;
-  const tools = {
-    aws: `export AWS_ACCESS_KEY_ID=${key}\nexport AWS_SECRET_ACCESS_KEY=${secret}\n` +
-      `export AWS_ENDPOINT_URL=${endpoint}\naws s3 ls`,
-    rclone: `rclone config create dfs s3 provider=Other \\\n  endpoint=${endpoint} \\\n` +
-      `  access_key_id=${key} \\\n  secret_access_key=${secret}\nrclone lsd dfs:`,
-    Python: `import boto3\n\ns3 = boto3.client("s3", endpoint_url="${endpoint}",\n` +
-      `    aws_access_key_id="${key}",\n    aws_secret_access_key="${secret}")`,
-    dfs: `export DFS_LOGIN='${login}'\ndfs ls`,
-    Browser: `${endpoint}/_console/\nAccess key: ${key}\nSecret key: ${secret}`,
-  };
-  const lines = h("div"), tabs = Object.keys(tools).map((tool) => button(tool, () => {
-    for (const tab of tabs) tab.ariaCurrent = tab.name === tool ? "true" : null;
-    fill(lines, copyable(tools[tool]));
-  }, "bare"));
-  tabs[0].click();
-  dialog(`The key of ${name}`,
-    [h("p", {}, "The secret is shown only now."), h("div.tabs", {}, tabs), lines], "I have it");
+function showKey(name, made) {
+  keyDialog(`The key of ${name}`, "The secret is shown only now.", made);
   load();
 }

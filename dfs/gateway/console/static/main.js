@@ -6,10 +6,12 @@ import { deletedPage } from "./deleted.js";
 import { filesPage } from "./files.js";
 import { growthPage } from "./growth.js";
 import { watchHealth } from "./health.js";
+import { temporaryKeys } from "./keys.js";
 import { notificationsPage } from "./notifications.js";
 import { safetyPage } from "./safety.js";
 import { settingsPage } from "./settings.js";
-import { $, blank, button, copyable, field, fill, form, glyph, h, toast } from "./ui.js";
+import { providerAnswer, providerButtons } from "./sso.js";
+import { $, blank, button, copyable, field, fill, form, glyph, h, prose, toast } from "./ui.js";
 
 const PAGES = new Map([
   ["", ["Safety", safetyPage]],
@@ -47,7 +49,8 @@ async function route() {
 
 function enter(answer) {
   Object.assign(session, answer);
-  fill($("user"), session.name, " · ", button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
+  fill($("user"), session.name, " · ", button("Keys", temporaryKeys, "bare"), " · ",
+    button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
   watchHealth();
   route();
 }
@@ -56,7 +59,8 @@ function signInPage(problem) {
   fill($("mark"), glyph(3), "dfs");
   fill($("main"), h("div.stack.narrow", {},
     h("h1", {}, "Sign in"),
-    h("p.error", {}, problem),
+    h("p.error", {}, problem && prose(problem)),
+    providerButtons(),
     h("p", {}, "This command opens the page signed in:"),
     copyable("dfs console"),
     form([
@@ -76,7 +80,7 @@ addEventListener("unhandledrejection", (event) => {
 // A file that is dropped on another page must not replace the console.
 for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event.preventDefault());
 
-const ticket = location.hash.match(/^#login=(.*)/)?.[1];
-if (ticket) history.replaceState(null, "", "#/");
-(ticket ? post("login", { ticket }) : get("session"))
-  .then(enter, (error) => signInPage((ticket || error.status !== 401) && error.message));
+const ticket = location.hash.match(/^#login=(.*)/)?.[1], proof = ticket ? { ticket } : providerAnswer();
+if (proof) history.replaceState(null, "", "#/");
+(proof ? post("login", proof) : get("session"))
+  .then(enter, (error) => signInPage((proof || error.status !== 401) && error.message));

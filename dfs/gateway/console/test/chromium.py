@@ -29,6 +29,7 @@ VIEWS = (("-phone", 360, "dark"), ("", 1200, "light"))
 class BrowserCase(ServeCase):
     """:ivar page: the browser's tab.
     :ivar url: the gateway's address.
+    :ivar sites: those that the browser may load from.
     """
 
     def setUp(self):
@@ -52,7 +53,7 @@ class BrowserCase(ServeCase):
         self.open_console(self.document("cluster", "status")["gateway"]["url"])
 
     def open_console(self, url):
-        self.url = url
+        self.url, self.sites = url, [url, "data:"]
         playwright = sync_playwright().start()
         self.addCleanup(playwright.stop)
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
@@ -62,7 +63,7 @@ class BrowserCase(ServeCase):
         self.problems = problems = []
         page.on("pageerror", lambda error: problems.append(error.stack))
         page.on("console", lambda line: "Content Security" in line.text and problems.append(line.text))
-        page.on("request", lambda each: each.url.startswith((url, "data:")) or problems.append(each.url))
+        page.on("request", lambda each: each.url.startswith(tuple(self.sites)) or problems.append(each.url))
         self.addCleanup(self.look, "last")
         page.goto(self.document("console")["url"])
         self.sees("#user", "admin")

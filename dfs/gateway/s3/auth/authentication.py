@@ -3,10 +3,10 @@ Signature Version 2 the cluster compares."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Iterable, Mapping
 from typing import TypeVar
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from dfs.gateway.http import Request
 from dfs.gateway.s3.auth import signature_v2
@@ -22,18 +22,21 @@ from dfs.gateway.s3.auth.signature import (
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.services import Services
 from dfs.protocol.errors import PermissionDenied, UnknownRequest
+from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 
 T = TypeVar("T")
 GUEST_KEY = access_key_id(ANONYMOUS)
+TOKEN = "x-amz-security-token"
 V2_FIELDS = ("awsaccesskeyid", "signature", "policy")
 V4_FIELDS = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature", "policy")
 
 
 @frozen
 class Sender:
-    """``access_key`` is the id by which the cluster knows the key, also where the user chose another.
-    ``signature`` and ``signing_key`` serve to check the chunks of a body."""
+    """``access_key`` is the id by which the cluster knows the key, also where the user chose another.  For a
+    temporary key it is the session token.  ``signature`` and ``signing_key`` serve to check the chunks of a body.
+    """
 
     access_key: str
     signature: Signature = Signature("", "", "", "", UNSIGNED)
@@ -54,12 +57,23 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
     external_url = "" if hosted_bucket else services.config.external_url  # a host that names the bucket is signed
     if signature_v2.is_link(request):
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
-        return _without_key(await _check_v2(services, link.access_key, link.texts, link.signature), request)
+        access_key = _or_token(services, link.access_key, request.query, request.headers)
+        return _without_key(await _check_v2(services, access_key, link.texts, link.signature), request)
     if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
         return _without_key(GUEST_KEY, request)
     signature = read_signature(request, now)
-    access_key, key = await _signer(services, signature)
+    access_key, key = await _signer(services, signature, request.query, request.headers)
     verify(request, signature, key, external_url)
+    return Sender(access_key, signature, key)
+
+
+async def sender_to_sts(services: Services, request: Request, body_digest: str) -> Sender:
+    """The signature always covers the body, so nobody can take a session policy out of it.  Raises S3Error."""
+    if not request.headers.get("authorization"):
+        raise S3Error("AccessDenied", "this action must be signed; `dfs login --s3` prints your keys")
+    signature = evolve(read_signature(request, services.runtime.wall_time(), "sts"), payload=body_digest)
+    access_key, key = await _signer(services, signature, request.headers)
+    verify(request, signature, key, services.config.external_url)
     return Sender(access_key, signature, key)
 
 
@@ -72,16 +86,39 @@ async def signer_of_form(services: Services, fields: dict[str, str]) -> Sender:
         raise S3Error("InvalidArgument", f"a signed form needs the field {missing[0]} before its file")
     if needed is V2_FIELDS:
         texts = [fields["policy"].encode()]
-        return Sender(await _check_v2(services, fields["awsaccesskeyid"], texts, fields["signature"]))
+        access_key = _or_token(services, fields["awsaccesskeyid"], fields)
+        return Sender(await _check_v2(services, access_key, texts, fields["signature"]))
     signature = read_form_signature(fields)
-    access_key, key = await _signer(services, signature)
+    access_key, key = await _signer(services, signature, fields)
     verify_form(fields["policy"], signature, key)
     return Sender(access_key)
 
 
-async def _signer(services: Services, signature: Signature) -> tuple[str, bytes]:
+def _or_token(services: Services, access_key: str, *places: Mapping[str, str]) -> str:
+    """The session token of a temporary key, and otherwise the access key.
+
+    A lasting key is judged by itself, even if a token of earlier keys is still in the client's environment."""
+    if not access_key.startswith(session_tokens.ID_PREFIX) or not session_tokens.ID.fullmatch(access_key):
+        return access_key
+    text = next((value for place in places for name, value in place.items() if name.lower() == TOKEN), "")
+    if not text:
+        raise S3Error("InvalidAccessKeyId", "a temporary key needs its session token; set AWS_SESSION_TOKEN")
+    try:
+        key = session_tokens.read(session_tokens.from_text(text))
+    except PermissionDenied as error:
+        raise S3Error("InvalidToken", error.message) from None
+    if key.access_key_id != access_key:
+        raise S3Error("InvalidToken", "the session token belongs to another access key")
+    if key.expires_ms <= 1000 * services.runtime.wall_time():
+        raise S3Error("ExpiredToken", "The provided token has expired.")  # clients look for these words
+    return text
+
+
+async def _signer(services: Services, signature: Signature, *places: Mapping[str, str]) -> tuple[str, bytes]:
+    """:param places: where a session token may stand."""
+    access_key = _or_token(services, signature.access_key, *places)
     users = (await services.client()).users
-    return await _of_known_key(users.signer(signature.access_key, signature.day, signature.region))
+    return await _of_known_key(users.signer(access_key, signature.day, signature.region, signature.service))
 
 
 async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes], signature: str) -> str:

@@ -30,7 +30,7 @@ LINK_PARAMETERS = {
 }  # fmt: skip
 
 _EXPIRES = re.compile("[0-9]{1,6}")
-_CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/s3/aws4_request", re.ASCII)
+_CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/(s3|sts)/aws4_request", re.ASCII)
 
 
 @record
@@ -43,6 +43,7 @@ class Signature:
     signed_headers: str
     payload: str
     value: str = ""
+    service: str = "s3"
 
     @property
     def day(self) -> str:
@@ -50,7 +51,7 @@ class Signature:
 
     @property
     def scope(self) -> str:
-        return f"{self.day}/{self.region}/s3/aws4_request"
+        return f"{self.day}/{self.region}/{self.service}/aws4_request"
 
     def sign(self, key: bytes, kind: str, *lines: str) -> str:
         return hmac.digest(key, "\n".join((ALGORITHM + kind, self.moment, self.scope, *lines)).encode(), "sha256").hex()
@@ -86,7 +87,7 @@ def _same(ours: str, theirs: str) -> bool:
     return hmac.compare_digest(ours.encode(), theirs.encode())
 
 
-def read_signature(request: Request, now: float) -> Signature:
+def read_signature(request: Request, now: float, service: str = "s3") -> Signature:
     """The request's claim, if it is well formed and in time.  Raises S3Error."""
     headers, query = request.headers, request.query
     scheme, _, rest = headers.get("authorization", "").partition(" ")
@@ -106,15 +107,15 @@ def read_signature(request: Request, now: float) -> Signature:
         )
     (signed_at, moment), names = _read_date(fields.get("Date", "")), fields.get("SignedHeaders", "")
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
-    if not credential or credential[2] != moment[:8]:
+    if not credential or credential[2] != moment[:8] or credential[4] != service:
         code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
-        raise S3Error(code, f"the credential must be KEY/{moment[:8]}/REGION/s3/aws4_request")
+        raise S3Error(code, f"the credential must be KEY/{moment[:8]}/REGION/{service}/aws4_request")
     _check_time(signed_at, now, fields.get("Expires", "") if is_link else None)
     # whoever holds a link for an upload could otherwise add x-amz-copy-source, and read what its maker may read
     needed = {"host", *(name for name in headers if name.startswith("x-amz-"))} - {"x-amz-content-sha256"}
     if unsigned := needed.difference(names.split(";")):
         raise S3Error("AccessDenied", f"these headers must be signed: {', '.join(sorted(unsigned))}")
-    return Signature(credential[1], credential[3], moment, names, payload, fields.get("Signature", ""))
+    return Signature(credential[1], credential[3], moment, names, payload, fields.get("Signature", ""), service)
 
 
 def read_form_signature(fields: Mapping[str, str]) -> Signature:
@@ -122,7 +123,7 @@ def read_form_signature(fields: Mapping[str, str]) -> Signature:
     if fields["x-amz-algorithm"] != ALGORITHM:
         raise S3Error("InvalidArgument", f"the field x-amz-algorithm must be {ALGORITHM}")
     moment, credential = fields["x-amz-date"], _CREDENTIAL.fullmatch(fields["x-amz-credential"])
-    if not credential or credential[2] != moment[:8]:
+    if not credential or credential[2] != moment[:8] or credential[4] != "s3":
         raise S3Error(
             "InvalidArgument", "x-amz-credential must be KEY/DAY/REGION/s3/aws4_request, with x-amz-date's day"
         )

@@ -18,14 +18,15 @@ SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file_
 TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
 
 
-def boto_client(url: str, keys: tuple[str, str], signature: str | None = "s3v4") -> Any:
+def boto_client(url: str, keys: tuple[str, ...], signature: str | None = "s3v4", service: str = "s3") -> Any:
     import boto3
     from botocore.config import Config
 
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    signature = signature if service == "s3" else None
     config = Config(signature_version=signature, retries={"total_max_attempts": 1}, proxies={})
-    secrets = {"aws_access_key_id": keys[0], "aws_secret_access_key": keys[1]}
-    return boto3.client("s3", REGION, endpoint_url=url, config=config, **secrets)
+    secrets = dict(zip(("aws_access_key_id", "aws_secret_access_key", "aws_session_token"), keys, strict=False))
+    return boto3.client(service, REGION, endpoint_url=url, config=config, **secrets)
 
 
 def client_environment(url: str, keys: tuple[str, str], home: str, certificate: str) -> dict[str, str]:

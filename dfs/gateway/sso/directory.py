@@ -1,0 +1,70 @@
+"""The cluster's providers as this gateway knows them, and whether they answer."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.logger import Logger
+
+from dfs.client.concurrency import gather, pause
+from dfs.gateway.services import Services
+from dfs.gateway.sso.issuer import Issuer
+from dfs.protocol.errors import BadRequest, DFSError
+from dfs.protocol.messages import Outage
+from dfs.protocol.messages.sign_on import MAX_REASON
+
+CHECK_INTERVAL = 30.0
+FAILURES = 2  # in a row make an outage, so that a provider can restart unnoticed
+_log = Logger()
+
+
+class Directory:
+    """The methods raise DFSError."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._issuers: dict[str, Issuer] = {}
+        self._watching: Deferred[None] | None = None
+
+    async def issuers(self) -> dict[str, Issuer]:
+        """By name, as the cluster has them now."""
+        registrations = await (await self._services.client()).providers.registrations()
+        former = {each.registration: each for each in self._issuers.values()}
+        self._issuers = {
+            each.provider.name: former.pop(each) if each in former else Issuer(self._services.runtime, each)
+            for each in registrations
+        }
+        for issuer in former.values():
+            issuer.stop()
+        return self._issuers
+
+    async def issuer(self, name: str) -> Issuer:
+        if (found := (await self.issuers()).get(name)) is None:
+            raise BadRequest(f"there is no provider {name[:40]!r}", "ask an admin for its name")
+        return found
+
+    def outages(self) -> tuple[Outage, ...]:
+        return tuple(
+            Outage(name, each.failure.encode()[:MAX_REASON].decode(errors="ignore"))
+            for name, each in self._issuers.items()
+            if each.failures >= FAILURES
+        )
+
+    def start(self) -> None:
+        self._watching = Deferred.fromCoroutine(self._watch())
+        _ = self._watching.addErrback(lambda failure: _log.failure("the providers are no longer checked", failure))
+
+    def stop(self) -> None:
+        if self._watching is not None:
+            self._watching.cancel()
+        for issuer in self._issuers.values():
+            issuer.stop()
+
+    async def _watch(self) -> None:
+        reactor = self._services.runtime.reactor
+        with suppress(CancelledError):
+            while True:
+                await pause(reactor, CHECK_INTERVAL)
+                with suppress(DFSError):  # health reports a cluster that does not answer
+                    await gather(reactor, [each.fetch_keys() for each in (await self.issuers()).values()])

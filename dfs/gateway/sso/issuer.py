@@ -1,0 +1,115 @@
+"""The calls to one provider, and its keys.  Each provider has a thread, so one that hangs holds up nothing else."""
+
+from __future__ import annotations
+
+import math
+from base64 import b64encode
+from collections.abc import Mapping
+from urllib.parse import quote_plus, urlencode
+
+from dfs.client.concurrency import cancellable, locked, pause
+from dfs.client.oidc.claims import Claims
+from dfs.client.oidc.fetch import Answer, fetch
+from dfs.gateway.sso import id_tokens
+from dfs.gateway.sso.id_tokens import PublicKey, UnknownSigner
+from dfs.protocol.errors import Unavailable
+from dfs.protocol.messages import Registration
+from dfs.runtime.errors import DeadlineExceeded, ThreadsStopped
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Lock
+from dfs.runtime.timeout import deadline
+
+MAX_WAITING = 32  # calls
+PATIENCE = 12.0  # seconds for a call, with its wait and the lookup of the name
+MAX_KEYS = 64
+KEYS_FRESH = 60.0  # seconds after which the keys are fetched again before they are used
+KEYS_USABLE = 86400.0  # seconds for which they serve while the provider is down
+FETCH_GAP = 1.0  # seconds between two fetches, however many unknown tokens come
+
+
+class Issuer:
+    """The methods raise Unavailable.
+
+    :ivar failure: why the last fetch of the keys failed; "" if it worked.
+    :ivar failures: how many have failed in a row.
+    """
+
+    def __init__(self, runtime: Runtime, registration: Registration) -> None:
+        self.registration, self.provider = registration, registration.provider
+        self.failure, self.failures = "", 0
+        self._runtime, self._seconds = runtime, runtime.reactor.seconds
+        self._lane, self._fetching = runtime.threads.lane(f"provider {self.provider.name}"), Lock()
+        self._keys: list[PublicKey] = []
+        self._tried = self._fetched = -math.inf
+        self._fetches = 0  # that have begun
+
+    def stop(self) -> None:
+        """It does not wait for a call that is under way."""
+        _ = self._lane.stop()
+
+    async def claims_of(self, token: str) -> Claims:
+        """Raises BadToken too."""
+        if self._seconds() - self._tried < KEYS_FRESH:
+            try:
+                return await self._verified(token)
+            except UnknownSigner:
+                pass  # the provider may have changed its keys
+        await self.fetch_keys()
+        try:
+            return await self._verified(token)
+        except UnknownSigner:
+            if self.failure:
+                raise Unavailable(f"the keys of {self.provider.name} cannot be fetched: {self.failure}") from None
+            raise
+
+    async def _verified(self, token: str) -> Claims:
+        keys = self._keys if self._seconds() - self._fetched < KEYS_USABLE else []
+        claims: Claims = await self._runtime.threads.run(id_tokens.verified, token, self.provider, keys)
+        return claims
+
+    async def fetch_keys(self) -> None:
+        """All who wait share the next fetch.  A failure is kept in ``failure``, and not raised."""
+        seen = self._fetches
+
+        async def unless_done() -> None:
+            if self._fetches == seen:
+                await pause(self._runtime.reactor, max(0.0, self._tried + FETCH_GAP - self._seconds()))
+                self._fetches += 1
+                try:
+                    self._keys, self._fetched = await self._published_keys(), self._seconds()
+                    self.failure, self.failures = "", 0
+                except Unavailable as error:
+                    self.failure, self.failures = error.message, self.failures + 1
+                finally:
+                    self._tried = self._seconds()
+
+        await locked(self._fetching, unless_done)
+
+    async def _published_keys(self) -> list[PublicKey]:
+        answer = await self.call(self.provider.endpoints.keys)
+        if answer.status != 200 or not isinstance(keys := answer.fields.get("keys"), list):
+            raise Unavailable(f"{self.provider.endpoints.keys} answered {answer.status}, and not with keys")
+        return [key for key in keys[:MAX_KEYS] if isinstance(key, dict)]
+
+    async def post(self, url: str, **form: str) -> Answer:
+        """Send a form as the provider's client (RFC 6749, 2.3.1)."""
+        form["client_id"], secret = self.provider.client_id, self.registration.secret.decode()
+        headers = {"Content-Type": "application/x-www-form-urlencoded"}
+        if secret and self.provider.endpoints.takes_basic:
+            pair = f"{quote_plus(self.provider.client_id)}:{quote_plus(secret)}"
+            headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
+        elif secret:
+            form["client_secret"] = secret
+        return await self.call(url, urlencode(form).encode(), headers)
+
+    async def call(self, url: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> Answer:
+        if self._lane.depth >= MAX_WAITING:
+            raise Unavailable(f"too many sign-ins wait for {self.provider.name}", "try again")
+        calling = cancellable(self._lane.run(fetch, url, body, headers, self.provider.authority))
+        try:
+            answer: Answer = await deadline(calling, PATIENCE, self._runtime.reactor)
+        except DeadlineExceeded:
+            raise Unavailable(f"the provider {self.provider.name} did not answer within {PATIENCE:g} s") from None
+        except ThreadsStopped:
+            raise Unavailable(f"the provider {self.provider.name} has just been changed", "try again") from None
+        return answer
