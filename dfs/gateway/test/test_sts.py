@@ -184,9 +184,9 @@ class AssumeRoleTests(TemporaryKeyCase):
     def test_nothing_is_stored(self):
         """Issuing keys takes no log entry."""
         machine = self.cluster.leader().program._machine
-        before = machine.accounts, machine.head.applied_index
+        before = machine.accounts, machine.head.index
         self.assertEqual(len({self.wait(self.fs.users.temporary_key()).secret for _ in range(200)}), 200)
-        self.assertEqual((machine.accounts, machine.head.applied_index), before)
+        self.assertEqual((machine.accounts, machine.head.index), before)
 
     def test_audit(self):
         """The log ties a key to its user, its parent and its session's name."""
