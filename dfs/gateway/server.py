@@ -26,7 +26,7 @@ from dfs.gateway.services import GatewayConfig, Services
 from dfs.gateway.spread.first import First
 from dfs.gateway.spread.further import Further
 from dfs.gateway.sso.directory import Directory
-from dfs.gateway.sso.sts import Sts, is_for_sts
+from dfs.gateway.sso.sts import MAX_BODY, Sts, is_for_sts
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint
@@ -74,12 +74,19 @@ class Gateway(Service):
         if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):
             return await minio.respond(self.services, request)
         if request.path == "/" and is_for_sts(request) and not self._s3.hosted_bucket(request):
-            return await self._sts.respond(request)
+            return await self._to_sts(request)
         if is_probe(request) and not self._s3.hosted_bucket(request):
             return await self._probes.respond(request)
         if is_for_console(request) and not self._s3.hosted_bucket(request):
             return await self._to_console(request)
         return await self._s3.respond(request)
+
+    async def _to_sts(self, request: Request) -> Response:
+        """A provider's token comes unsigned.  Only the first gateway keeps the keys for it through an outage."""
+        if self._further and "authorization" not in request.headers:
+            request.exchange.operation = "AssumeRoleWithWebIdentity"
+            return await self._further.ask_first(request, MAX_BODY)
+        return await self._sts.respond(request)
 
     async def _to_console(self, request: Request) -> Response:
         if self._further and needs_first_gateway(request):

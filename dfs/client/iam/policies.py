@@ -140,7 +140,9 @@ class _Statement:
             self.note("NotResource", "name what is meant in Resource", "the denial holds everywhere")
             yield Permit("", actions if self.denies else 0)
             return
-        for resource in strings(self._fields.get("Resource"), "Resource"):
+        resources = strings(self._fields.get("Resource"), "Resource")
+        prefixes = tuple(each[:-1] for each in resources if each.endswith("*"))
+        for resource in resources:
             if resource != "*" and not resource.startswith(ARN):
                 raise BadPolicy(f"the Resource {shown(resource)} does not begin with {ARN}")
             pattern = resource.removeprefix(ARN)
@@ -153,6 +155,8 @@ class _Statement:
                 continue
             fitting = actions & ON_OBJECTS if key.strip("*") else actions
             if fitting and not pattern.endswith("*") and "*" not in pattern:
+                if resource.startswith(prefixes):  # as in Lakekeeper's "table/" beside "table/*"
+                    continue
                 wider = "the denial holds for all names that begin so"
                 self.note(f"the single object {shown(resource)}", "rights go by prefix, so end it with *", wider)
                 fitting *= self.denies

@@ -20,6 +20,7 @@ from dfs.client.errors import Unavailable
 
 TIMEOUT = 5.0  # seconds to connect, and as many for the whole answer
 MAX_ANSWER = 256 << 10
+ACCEPT = "application/json, application/jwk-set+json"  # Kubernetes gives its keys only as the second
 
 
 @frozen
@@ -48,7 +49,7 @@ def fetch(
     :param authority: certificates in PEM, to be trusted in place of the system's.
     """
     seconds, parts = timeout or TIMEOUT, urlsplit(url)
-    sent = {"User-Agent": f"dfs/{__version__}", "Accept": "application/json", **(headers or {})}
+    sent = {"User-Agent": f"dfs/{__version__}", "Accept": ACCEPT, **(headers or {})}
     try:
         connection = HTTPConnection(parts.netloc, timeout=seconds)
         if parts.scheme == "https":

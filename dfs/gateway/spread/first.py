@@ -172,12 +172,13 @@ class First:
 
         share = Share(self._http.memory)
         place = asked.raw_path, asked.raw_query, asked.path, asked.query
+        request = Request(asked.method, *place, asked.headers, asked.secure, asked.peer, body, share)
+        self._http.in_flight += 1
         try:
-            request = Request(asked.method, *place, asked.headers, asked.secure, asked.peer, body, share)
             response = await self._http.respond(request)
         except Exception:  # noqa: BLE001 - it fails this request and nothing else
             _log.failure("{method} {path} failed", method=asked.method, path=asked.raw_path)
             response = Response(500, {"Content-Type": "text/plain"}, b"the gateway failed; its log tells why\n")
-        share.release()
+        self._http.end(request)
         assert further.link is not None and isinstance(response.body, bytes)
         further.link.send(Answer(asked.number, response.status, response.headers, response.body))

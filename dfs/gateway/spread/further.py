@@ -67,9 +67,9 @@ class Further:
     def count(self, exchange: Exchange) -> None:
         self._unreported.append(exchange)
 
-    async def ask_first(self, request: Request) -> Response:
+    async def ask_first(self, request: Request, max_body: int = MAX_BODY) -> Response:
         """Its response.  Raises HttpError."""
-        body = await request.read(MAX_BODY) if request.length != 0 else b""
+        body = await request.read(max_body) if request.length != 0 else b""
         if not self._is_linked:
             return _first_is_away()
         number = next(self._numbers)

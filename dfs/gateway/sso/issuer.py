@@ -42,9 +42,11 @@ class Issuer:
         self._keys: list[PublicKey] = []
         self._tried = self._fetched = -math.inf
         self._fetches = 0  # that have begun
+        self._is_stopped = False
 
     def stop(self) -> None:
         """It does not wait for a call that is under way."""
+        self._is_stopped = True
         _ = self._lane.stop()
 
     async def claims_of(self, token: str) -> Claims:
@@ -105,11 +107,21 @@ class Issuer:
     async def call(self, url: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> Answer:
         if self._lane.depth >= MAX_WAITING:
             raise Unavailable(f"too many sign-ins wait for {self.provider.name}", "try again")
-        calling = cancellable(self._lane.run(fetch, url, body, headers, self.provider.authority))
+        is_wanted = True
+
+        def unless_given_up() -> Answer:
+            """A lane runs even cancelled calls.  They would delay later ones, and the end of the process."""
+            if self._is_stopped or not is_wanted:
+                raise ThreadsStopped(self.provider.name)
+            return fetch(url, body, headers, self.provider.authority)
+
+        calling = cancellable(self._lane.run(unless_given_up))
         try:
             answer: Answer = await deadline(calling, PATIENCE, self._runtime.reactor)
         except DeadlineExceeded:
             raise Unavailable(f"the provider {self.provider.name} did not answer within {PATIENCE:g} s") from None
         except ThreadsStopped:
             raise Unavailable(f"the provider {self.provider.name} has just been changed", "try again") from None
+        finally:
+            is_wanted = False
         return answer

@@ -26,6 +26,8 @@ class ScriptedProvider:
                 form = dict(parse_qsl(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
                 provider.asked.append((self.path, self.headers, form))
                 answer = provider.answers.get(self.path, {"error": "not_found"})
+                if self.path == "/keys" and "application/jwk-set+json" not in self.headers["Accept"]:
+                    answer = {"error": "not_acceptable"}  # as at Kubernetes
                 with suppress(ConnectionError):  # the client has had enough
                     if callable(answer):
                         answer(self.wfile)

@@ -5,6 +5,7 @@ import hmac
 import json
 import threading
 import time
+from types import SimpleNamespace
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt
@@ -13,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.utils import base64url_encode
 from twisted.internet.address import IPv4Address
+from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.logins import Login
@@ -20,6 +22,7 @@ from dfs.client.oidc import fetch
 from dfs.client.oidc.claims import person_of
 from dfs.client.oidc.discovery import WELL_KNOWN
 from dfs.gateway.console.routes import API
+from dfs.gateway.http import Response
 from dfs.gateway.test.provider import ScriptedProvider
 from dfs.gateway.test.simulated import BOX, outcome
 from dfs.gateway.test.test_sts import ROLE, TemporaryKeyCase, keys_in, policy
@@ -36,8 +39,8 @@ class ProviderCase(TemporaryKeyCase):
         self.wait(self.fs.users.set_policy("a", "box/a/:all"))
         self.added = self.add()
 
-    def add(self, rules=RULES, name="id", secret="s3 cret", **options):
-        return self.wait(self.fs.providers.add(name, self.provider.url, "dfs", rules, secret=secret, **options))
+    def add(self, rules=RULES, name="id", secret="s3 cret", client="dfs", **options):
+        return self.wait(self.fs.providers.add(name, self.provider.url, client, rules, secret=secret, **options))
 
     def exchange(self, token=None, **arguments):
         token = token or self.provider.token()
@@ -111,6 +114,26 @@ class WebIdentityTests(ProviderCase):
         self.assertEqual({self.answer(each).status for each in sockets}, {400})
         self.assertLessEqual(len(self.provider.asked), 2)
 
+    def test_abandoned_calls(self):
+        """Calls that still wait are not made once they are cancelled, or the gateway stops."""
+        issuer = self.wait(self.gateway._directory.issuer("id"))
+        self.provider.asked.clear()
+        for end, error in ((Deferred.cancel, CancelledError), (lambda _: issuer.stop(), Unavailable)):
+            end(call := Deferred.fromCoroutine(issuer.call(self.added.endpoints.keys)))
+            self.cluster.world.clock.advance(1)
+            self.failureResultOf(call, error)
+            self.assertEqual(self.provider.asked, [])
+
+    def test_further_gateway(self):
+        """It passes tokens to the first, since it may have started while the provider was down."""
+        async def ask_first(request, max_body):
+            return Response(body=b"first " + await request.read(max_body))
+
+        patch = self.patch(self.gateway, "_further", SimpleNamespace(ask_first=ask_first, count=lambda _: None))
+        self.assertEqual(self.ask("POST", "/", b"WebIdentityToken=x").content, b"first WebIdentityToken=x")
+        self.assertEqual(self.reads(self.assume(self.keys)), ["", ""])
+        patch.restore()
+
     def test_changes_apply_at_once(self):
         """Keys follow the rules, and end with the provider's key."""
         keys = self.exchange()
@@ -120,6 +143,7 @@ class WebIdentityTests(ProviderCase):
         for end in (
             lambda: self.add(RULES[1:]),
             lambda: self.add(secret="another"),
+            lambda: self.add(name_claim="preferred_username"),
             lambda: self.wait(providers.revoke("id")),
             lambda: (self.wait(providers.remove("id")), self.add()),
         ):
@@ -194,6 +218,7 @@ class AddingTests(ProviderCase):
             {"rules": []},
             {"rules": "groups=staff"},
             {"name": "a b"},
+            {"name": "twin"},
             {"lifetime": 1e6},
             {"authority": "x"},
         ):
@@ -246,13 +271,13 @@ class SignInTests(ProviderCase):
 
     def test_refusals(self):
         """An answer or a token of another attempt, provider or client begins no session."""
-        self.add(name="other")
+        self.add(name="other", client="other")
         for wrong in (
             {"response": {"state": "é"}},
             {"response": {"iss": "other"}},
             {"response": {"error": "access_denied"}},
             {"seed": "of another tab"},
-            {"provider": "other"},
+            {"provider": "other", "claims": {"aud": "other"}},
             {"claims": {"nonce": "of another attempt"}},
             {"claims": {"nonce": None}},
             {"claims": {"iss": "other"}},

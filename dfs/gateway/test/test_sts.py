@@ -116,6 +116,20 @@ class AssumeRoleTests(TemporaryKeyCase):
             path = "/minio/admin/v3/list-users"
             self.assertEqual(self.ask("GET", path, headers=self.signed("GET", path, keys=keys)).status, 403)
 
+    def test_leaves_no_lifecycle_rule(self):
+        """A rule would go on deleting after the key has ended."""
+        rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+        lasting = self.user("bob", "box/:all")
+        for keys, code in ((self.assume(lasting), "AccessDenied"), (lasting, "")):
+            put = self.boto(keys).put_bucket_lifecycle_configuration
+            self.assertEqual(outcome(put, LifecycleConfiguration={"Rules": [rule]}), code)
+
+    def test_object_within_a_prefix(self):
+        """A policy may name a single object that one of its prefixes covers, as Lakekeeper's do."""
+        self.assertEqual(self.reads(self.assume(self.keys, Policy=policy("box/a/", "box/a/*"))), ["", "AccessDenied"])
+        beside = policy("box/a", "box/a/*")
+        self.assertEqual(self.refusal(self.assume, self.keys, Policy=beside), "MalformedPolicyDocument")
+
     def test_token_is_needed_whole(self):
         """A token that is missing, cut, of another key or altered is refused."""
         key, secret, text = self.assume(self.ann, Policy=policy("box/a/x*"))

@@ -19,7 +19,7 @@ from twisted.internet.defer import CancelledError
 from dfs.metaserver.access import actions, public
 from dfs.metaserver.access.audit import AuditLog, Line, describe, describe_temporary
 from dfs.metaserver.access.guests import GuestList
-from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys
+from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys, check_reach
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, visible
@@ -140,6 +140,8 @@ class Guard:
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
         if row.login and isinstance(request, m.GetTemporaryKey) and caller.key is not None:
             request = m.GetTemporaryKey(request.wish, caller.key, caller.token)
+        if caller.token:
+            check_reach(caller.token, request)
         if user.admin:
             return user, request
         may_be_public = caller.gateway is not None and public.applies(request)

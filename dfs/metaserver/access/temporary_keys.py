@@ -10,8 +10,8 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.policy_rights import narrowed, with_policies, without_admin, without_managing
-from dfs.protocol.errors import PermissionDenied
-from dfs.protocol.messages import Person, Provider, User
+from dfs.protocol.errors import Forbidden, PermissionDenied
+from dfs.protocol.messages import MoveMirror, Person, Provider, SetExpiry, User
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
@@ -63,6 +63,13 @@ class TemporaryKeys:
         if key.reach is Reach.FILES:
             return without_managing(user)
         return user if key.reach is Reach.ADMIN else without_admin(user)
+
+
+def check_reach(token: bytes, request: object) -> None:
+    """Rules of expiry and mirrors need no right ``manage``, but would act long after the key's end."""
+    if isinstance(request, SetExpiry | MoveMirror) and session_tokens.read(token).reach is Reach.FILES:
+        sentence = "permission denied: a temporary key cannot change lifecycle rules or mirrors"
+        raise Forbidden(sentence, "use a lasting key")
 
 
 def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> User:

@@ -37,6 +37,7 @@ class SignOnRequests:
         if (known := (await self._accounts()).providers().get(provider.name)) and not request.revoke:
             former, key = known
             is_same = (former.issuer, former.client_id) == (provider.issuer, provider.client_id)
+            is_same &= former.name_claim == provider.name_claim  # or a former name may now be another person's
             kept = key.info.number if is_same and self._keys.unseal_chosen(key) == secret else 0
         new = self._keys.new(0, m.ChosenKey("", secret), m.KeySettings())
         command = commands.SetProvider(request.operation, provider, new, kept)

@@ -37,6 +37,8 @@ class Process:
     async def respond(self, request):
         if request.path == "/ask" and self.name == "further":
             return await self.part.ask_first(request)
+        if request.path == "/ask" and not self.http.admit_guest(request):
+            return Response(503)
         return Response(body=f"<{self.name} {request.peer}{(await request.read(9)).decode()}>".encode())
 
     def turn(self):
@@ -120,6 +122,13 @@ class HandOverTests(SynchronousTestCase):
         self.assertIn("<further 127.0.0.7>", self.ask(self.connect()))
         self.tick(2)
         self.assertEqual([each.status for each in self.first.counted], [200])
+
+    def test_question_of_a_guest(self):
+        """The first gateway frees the guest's place when it has answered."""
+        client = self.connect()
+        for _ in range(self.first.http.most_connections):
+            self.assertIn("<first", self.ask(client, "/ask"))
+        self.assertEqual(self.first.http.in_flight, 0)
 
     def test_new_certificate(self):
         """The further gateway shows the first one's certificate, also after a change."""

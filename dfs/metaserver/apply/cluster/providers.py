@@ -13,7 +13,7 @@ from dfs.metaserver.tables.records import AccountRecord
 from dfs.metaserver.tables.schema import USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound
-from dfs.protocol.messages import Done, RemoveProvider, User
+from dfs.protocol.messages import Done, Provider, RemoveProvider, User
 from dfs.protocol.messages.sign_on import MAX_LIFETIME_MS, MAX_PROVIDERS, is_provider_name
 from dfs.protocol.messages.users import MAX_USERS
 
@@ -25,6 +25,7 @@ def set_provider(state: Transaction, command: commands.SetProvider) -> Done:
     if not is_provider_name(provider.name) or not 0 < provider.lifetime_ms <= MAX_LIFETIME_MS:
         raise BadRequest(f"the name or the lifetime of the provider {quoted(provider.name)} is not allowed")
     named_policies.check_exist(state, [rule.policy for rule in provider.rules])
+    _check_distinct(state, provider)
     key, former = command.key, state.account(name)
     if former is None:
         if sum(each.endswith(SUFFIX) for (each,) in state.keys(USERS, MAX_USERS + 1)) >= MAX_PROVIDERS:
@@ -36,6 +37,16 @@ def set_provider(state: Transaction, command: commands.SetProvider) -> Done:
         users.end_keys(state, former, list(former.keys))
     state.put_account(name, AccountRecord(User(name), (key,), provider=provider))
     return Done()
+
+
+def _check_distinct(state: Transaction, provider: Provider) -> None:
+    """A token finds its provider by issuer and audience, so the rules of a second such provider would be ignored."""
+    for (name,) in state.keys(USERS, MAX_USERS + 1):
+        account = state.account(name) if name.endswith(SUFFIX) and name != provider.name + SUFFIX else None
+        other = account.provider if account else None
+        if other and (other.issuer, other.client_id) == (provider.issuer, provider.client_id):
+            sentence = f"the provider {other.name} has this issuer and client id already"
+            raise BadRequest(sentence, hint="give all rules to that one, or use another client id")
 
 
 def remove_provider(state: Transaction, command: RemoveProvider) -> Done:
