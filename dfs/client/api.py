@@ -109,6 +109,9 @@ _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 
 PAGE = 1000
 MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
+MAX_TEMPORARY = 256
+"""The same for temporary keys, which come by thousands.  A client has cycles, so one that is kept for long is freed
+only by the rare full collection."""
 CLOSING = 0.5  # seconds that the ends of connections are waited for
 
 
@@ -157,6 +160,7 @@ class Client:
         self._threads = threads
         self._users = Users(context)
         self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: Client(as_user(context, key)))
+        self._acting_briefly = lru_cache(MAX_TEMPORARY)(self._acting_as.__wrapped__)
         self._requests = SharedRequests(context)
         self._recipes = RecipeQueue(self._requests)
         self._seconds = context.runtime.reactor.seconds
@@ -209,6 +213,8 @@ class Client:
         """For gateways: a client with the rights of this key's user, or of a guest if the key is None.  It shares the
         connections of this client, so do not enter or close it.  Name a temporary key by its session token.
         Raises PermissionDenied."""
+        if access_key_id and "~" in access_key_id:  # only a session token has one
+            return self._acting_briefly(access_key_id)
         return self._acting_as(access_key_id)
 
     def at(self, moment: Moment) -> Client:

@@ -10,6 +10,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from urllib3 import encode_multipart_formdata
 
+from dfs.client.api import MAX_TEMPORARY
 from dfs.client.errors import PermissionDenied
 from dfs.gateway.test.simulated import BOX, URL, GatewayCase, outcome
 from dfs.protocol.messages import Person
@@ -201,6 +202,13 @@ class AssumeRoleTests(TemporaryKeyCase):
         before = machine.accounts, machine.head.index
         self.assertEqual(len({self.wait(self.fs.users.temporary_key()).secret for _ in range(200)}), 200)
         self.assertEqual((machine.accounts, machine.head.index), before)
+
+    def test_few_clients_are_kept(self):
+        """Those of temporary keys displace each other, and none of a lasting key."""
+        tokens = [self.wait(self.fs.users.temporary_key()).session_token for _ in range(MAX_TEMPORARY + 1)]
+        lasting, oldest, *_ = map(self.fs.acting_as, [self.ann[0], *tokens])
+        self.assertIs(self.fs.acting_as(self.ann[0]), lasting)
+        self.assertIsNot(self.fs.acting_as(tokens[0]), oldest)
 
     def test_audit(self):
         """The log ties a key to its user, its parent and its session's name."""
