@@ -67,7 +67,7 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
     if folder != top_folder(folder):
         raise BadRequest(f"{folder!r} is not a top folder")
     if head is None or not clocks:
-        raise NotReady("the cluster is about to begin its history")
+        raise NotReady("the history is not ready yet; try again in a moment")
     floor = floor_of(getter(store), folder, head)
     if request.label:
         found = [each for each in list_snapshots(store, folder).snapshots if each.label == request.label]
