@@ -45,7 +45,8 @@ async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Aw
 
 
 async def cancel_all(reactor: Any, works: Iterable[Deferred[Any]]) -> None:
-    """Cancel them and wait for their ends.  Their failures are dropped, also if this is cancelled itself.
+    """
+    Cancel the Deferreds, and wait until all have ended.  Their failures are dropped, also if this is cancelled itself.
 
     The caller may run within a call of one of them (a lock or a connection passed on), and a coroutine that runs cannot
     be cancelled: so the reactor has a turn first.
@@ -90,7 +91,7 @@ class ByteSemaphore:
         return bool(self._waiting)
 
     def acquire(self, count: int) -> Deferred[None]:
-        """Fires when they are held; cancelling it asks no more."""
+        """Acquire ``count`` bytes.  Cancelling the Deferred withdraws the request."""
         waiting: Deferred[None] = Deferred(lambda _: self._forget(waiting))
         self._waiting.append((min(count, self.size), waiting))
         self._give()
@@ -103,7 +104,7 @@ class ByteSemaphore:
         self._give()
 
     async def holding(self, count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
-        """As :func:`locked`, with so many bytes."""
+        """Run ``work`` while holding ``count`` bytes of the semaphore."""
         await self.acquire(count)
         try:
             result = await work()
@@ -224,7 +225,7 @@ class Gate:
             each.callback(None)
 
     async def passed(self) -> None:
-        """Wait until it is open."""
+        """Wait until the gate is open."""
         while not self.is_open:
             waiter: Deferred[None] = Deferred(self._waiting.remove)
             self._waiting.append(waiter)

@@ -25,7 +25,7 @@ _ORIGIN = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9*_.-]+|\[[0-9a-f:]+\])(:([0-9
 
 
 class BadCorsRule(BadRequest):
-    """No browser's request could match it."""
+    """A CORS rule is invalid: no browser's request could match it."""
 
 
 @frozen
@@ -44,7 +44,7 @@ class CorsRule:
 
     @classmethod
     def from_elements(cls, texts: Mapping[str, Sequence[str]]) -> CorsRule:
-        """From the texts of the children of S3's ``CORSRule``, by their tags."""
+        """Build a rule from the children of S3's ``CORSRule`` element, given as texts by tag."""
         names, origins, methods, headers, exposed, ages = (tuple(texts.get(tag, ())) for tag in ELEMENTS)
         age = int(ages[0]) if ages and re.fullmatch("[0-9]{1,19}", ages[0]) else None
         return cls(origins, methods, headers, exposed, age, "".join(names[:1]))
@@ -74,7 +74,7 @@ def allowing(origins: Sequence[str]) -> tuple[CorsRule, ...]:
 
 
 def _origin(text: str) -> str:
-    """As a browser sends it: in lower case, and without a path or the default port."""
+    """Normalise an origin to what a browser sends: lower case, without a path or the default port."""
     origin = text.lower().removesuffix("/")
     if not _ORIGIN.fullmatch(origin) or origin.count("*") > 1:
         raise BadCorsRule(f"{text!r} is not an origin", "write it as in https://app.example.org, or * for all")
@@ -94,7 +94,7 @@ def cors_of(properties: Properties) -> tuple[CorsRule, ...]:
 
 
 def with_cors(properties: Properties, rules: Sequence[CorsRule]) -> Properties:
-    """With these in place of its rules.  Raises BadRequest."""
+    """A copy of ``properties`` with its CORS rules replaced.  Raises BadRequest."""
     for rule in rules:
         if isinstance(rule.origins, str) or not (rule.origins and set() < set(rule.methods) <= set(METHODS)):
             raise BadCorsRule(f"each rule needs a list of origins, and methods out of {', '.join(sorted(METHODS))}")

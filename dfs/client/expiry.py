@@ -102,7 +102,7 @@ def _with_versions_age(rule: ExpiryRule, seconds: float) -> ExpiryRule:
 
 
 def parse_tag(text: str) -> tuple[str, str]:
-    """Of ``KEY=VALUE``.  Raises BadRequest."""
+    """Split ``KEY=VALUE`` into key and value.  Raises BadRequest."""
     key, equals, value = text.partition("=")
     if not (key and equals):
         raise BadRequest(f"{text!r} is not a tag", "write it as KEY=VALUE")

@@ -47,7 +47,7 @@ def under(prefix: str) -> str:
 
 
 def is_marker(info: FileInfo) -> bool:
-    """Whether it stands for a folder."""
+    """Whether a file is a folder marker: empty, with a name that ends in ``/``."""
     return info.name.endswith("/") and not info.size
 
 
@@ -78,7 +78,7 @@ async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]
 
 
 def is_pattern(name: str) -> bool:
-    """Whether it has a letter that stands for others."""
+    """Whether a name contains a wildcard."""
     return any(letter in name for letter in "*?[")
 
 
@@ -129,7 +129,7 @@ class Folders:
                 return page
 
     async def exists(self, folder: str) -> bool:
-        """Whether it has a marker, or any name lies below it."""
+        """Whether the folder has a marker or contains any file."""
         return bool((await self.page(under(folder), delimiter="", limit=1)).files)
 
     async def info(self, folder: str) -> m.FolderInfo:
@@ -208,7 +208,9 @@ class Folders:
         *,
         exclusive: bool = False,
     ) -> FolderRename:
-        """Move all its names, 256 in one step.  Once this has begun the cluster finishes it, even without this client.
+        """
+        Rename a folder by moving its files, 256 in each step.  Once this has begun the cluster finishes it, even
+        without this client.
 
         A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
         A top folder takes its settings along, if the target is a top folder that holds nothing.

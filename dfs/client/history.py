@@ -91,7 +91,7 @@ def view_of(moment: Moment) -> When:
 
 
 def milliseconds(seconds: float) -> int:
-    """Raises BadRequest."""
+    """Convert seconds to milliseconds.  Raises BadRequest."""
     if not 0 <= seconds < 1 << 40:
         raise BadRequest(f"{seconds} is not a usable number of seconds")
     return round(seconds * 1000)
@@ -316,7 +316,8 @@ class History:
         await self._for_each(older(), erase)
 
     async def empty_trash(self, prefix: str = "", *, uploads: bool = False) -> Emptied:
-        """End the deleted files with this prefix now, to get their space back.  What a window or a snapshot holds stays
+        """
+        Erase the deleted files with this prefix now, to get their space back.  What a window or a snapshot holds stays
         there.
 
         :param uploads: also give up all unfinished uploads, multipart ones too, that nobody has written to for a
@@ -382,7 +383,7 @@ class History:
         return (await self._context.ask(m.ListSnapshots(under(folder)), m.Snapshots)).snapshots
 
     async def delete_snapshot(self, folder: str, label: str, *, bypass: bool = False) -> None:
-        """The files that only this snapshot holds end.  Raises FileNotFound, Locked."""
+        """Delete a snapshot, and with it the files that nothing else keeps.  Raises FileNotFound, Locked."""
         await self._change(m.DropSnapshot, m.Done, folder, label, bypass)
 
     async def lock_snapshot(

@@ -48,7 +48,7 @@ class UnsupportedRule(BadRequest):
 
 
 class MalformedRule(BadRequest):
-    """Its elements do not make a rule."""
+    """The elements of a lifecycle rule do not form a valid rule."""
 
 
 class BadRuleValue(BadRequest):

@@ -26,7 +26,10 @@ MAX_LENGTH = 16 << 10
 
 
 def given(login: Login | str | None = None) -> Login | None:
-    """This one, else that of DFS_LOGIN: a line, or the path of a file that has one.  Raises SettingError."""
+    """
+    Resolve ``login``, or else DFS_LOGIN.  Either may be the text of a login, or the path of a file that holds it.
+    Raises SettingError.
+    """
     if isinstance(login, Login):
         return login
     text, source = (login, "login") if login else (os.environ.get("DFS_LOGIN", ""), "DFS_LOGIN")
@@ -76,7 +79,7 @@ def _saved_for(addresses: Collection[str]) -> dict[str, Login]:
 
 
 def default() -> Login | None:
-    """That of the last `dfs login`: its cluster is meant where no other is named.  Raises SettingError."""
+    """The login of the last `dfs login`.  Its cluster is used when no other is named.  Raises SettingError."""
     return read(os.path.join(_folder(), "default"))
 
 
@@ -85,7 +88,7 @@ def addresses_of(login: Login | None) -> list[str]:
 
 
 def make_default(login: Login) -> None:
-    """Save it, and make a link to it.  Raises OSError."""
+    """Save a login, and point the link ``default`` at it.  Raises OSError."""
     write(login)
     link = os.path.join(_folder(), "default")
     if os.path.lexists(link):
@@ -111,7 +114,7 @@ def _folder() -> str:
 
 
 def read(path: str) -> Login | None:
-    """None where there is no such file, or it is somebody else's.  Raises SettingError."""
+    """Read a login file.  Returns None if it is missing or permission is denied.  Raises SettingError."""
     try:
         with open(path, "rb") as file:
             return Login.parse(text_of(file.read(MAX_LENGTH)))

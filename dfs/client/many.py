@@ -88,7 +88,7 @@ class LocalFile:
 
 
 async def next_of(infos: AsyncIterator[FileInfo]) -> FileInfo | None:
-    """The next one, None at the end."""
+    """The next file of the iterator, or None at its end."""
     async for info in infos:
         return info
     return None
@@ -122,7 +122,10 @@ def _part(content: bytes, start: int, length: int) -> BufferedBody:
 
 
 class UploadMany:
-    """:param options_for: those of the file with a name.
+    """
+    Uploads many local files concurrently.
+
+    :param options_for: those of the file with a name.
     :param skip_same: a file that is there with the same bytes is as good as uploaded.
     """
 
@@ -137,7 +140,7 @@ class UploadMany:
         self._feeding, self._large = Lock(), Lock()
 
     async def run(self, parallel: int) -> None:
-        """Returns when all were told of."""
+        """Upload all files.  Returns when the outcome of each has been reported."""
         await gather(self._context.runtime.reactor, (self._work() for _ in range(parallel)))
 
     async def _work(self) -> None:
@@ -164,7 +167,7 @@ class UploadMany:
         return self._ready.popleft() if self._ready else None
 
     async def _upload(self, found: LocalFile) -> tuple[bool, int]:
-        """(whether it was there, its bytes).  Raises DFSError."""
+        """Upload one file.  Returns whether it was already stored, and its size.  Raises DFSError."""
         if found.error is not None:
             raise found.error
         options = await self._options_for(found.pair.name)
@@ -189,7 +192,10 @@ class UploadMany:
         return False, size
 
     async def _is_there(self, pair: Pair, options: UploadOptions, content: bytes) -> bool:
-        """Raises DFSError where it is there with other bytes, and must not be replaced."""
+        """
+        Whether the file is already stored with the same bytes.  Raises DFSError if it has other bytes and must not be
+        replaced.
+        """
         if len(content) > MAX_SMALL:  # it may be stored in several chunks
             return await self._stored_size(pair, options) is not None
         opened = await self._find(options.name)
@@ -232,8 +238,10 @@ class UploadMany:
             raise
 
     async def _stored_size(self, pair: Pair, options: UploadOptions) -> int | None:
-        """That of a file which is there with the same bytes, None where it is to be uploaded.  Raises DFSError where it
-        is there with others and must not be replaced."""
+        """
+        The size of the stored file if it has the same bytes, or None if an upload is needed.  Raises DFSError if it has
+        other bytes and must not be replaced.
+        """
         info = (await self._find(options.name)).info
         if info is None:
             return None
@@ -266,7 +274,7 @@ class DownloadMany:
         )  # fmt: skip
 
     async def run(self, parallel: int) -> None:
-        """Returns when all were told of."""
+        """Download all files.  Returns when the outcome of each has been reported."""
         await gather(self._context.runtime.reactor, (self._work(parallel) for _ in range(parallel)))
 
     async def _work(self, parallel: int) -> None:
@@ -298,7 +306,7 @@ class DownloadMany:
         return self._ready.popleft() if self._ready else None
 
     async def _download(self, info: FileInfo, path: str, parallel: int) -> bool:
-        """Whether it was there.  Raises DFSError."""
+        """Download one file.  Returns whether it was skipped as already present.  Raises DFSError."""
         if info.size > MAX_SMALL:
             return await locked(self._large, lambda: self._download_large(info, path, parallel))
         content = await self._content(info)

@@ -62,7 +62,9 @@ class Multipart:
         )
 
     async def get(self, name: str, upload_id: int) -> MultipartUpload:
-        """An upload by its id; a completed one too, with its ``file``, for ``DFS_UPLOAD_TTL``."""
+        """
+        Look up an upload by its id.  A completed upload is still found, with its ``file``, for ``DFS_UPLOAD_TTL``.
+        """
         return (await self._context.ask(m.ListParts(name, upload_id, 0, 0), m.PartPage)).upload
 
     async def upload_part(
@@ -95,7 +97,7 @@ class Multipart:
         )
 
     async def parts(self, upload: MultipartUpload, after: int = 0) -> AsyncIterator[Part]:
-        """Those with numbers above ``after``, in order."""
+        """List the parts of an upload whose numbers are above ``after``, in order."""
         while True:
             page = await self._context.ask(m.ListParts(upload.name, upload.upload_id, after, MAX_PAGE), m.PartPage)
             if page.upload.file is not None:
@@ -107,7 +109,7 @@ class Multipart:
             after = page.parts[-1].number
 
     async def list(self, prefix: str = "", after: tuple[str, int] = ("", 0)) -> AsyncIterator[MultipartUpload]:
-        """Open uploads in the order of (name, upload id), behind ``after``."""
+        """List the open uploads in the order of (name, upload id), starting after ``after``."""
         while True:
             page = await self._context.ask(m.ListMultiparts(prefix, *after), m.MultipartPage)
             for upload in page.uploads:

@@ -33,6 +33,6 @@ def check_name(name: str) -> None:
 
 
 def check_parallel(parallel: int) -> None:
-    """Raises BadRequest."""
+    """Raises BadRequest unless ``parallel`` is from 1 to MAX_PARALLEL."""
     if not 1 <= parallel <= MAX_PARALLEL:
         raise BadRequest(f"parallel must be from 1 to {MAX_PARALLEL}, not {parallel}")

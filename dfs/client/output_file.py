@@ -74,7 +74,7 @@ class _Stream:
             yield piece
 
     async def put(self, piece: bytes) -> None:
-        """Send it when there is room.  Raises what ended the upload."""
+        """Queue a piece for the upload, waiting while the queue is full.  Raises what ended the upload."""
         await self._room.passed()
         if self._upload.called:
             await self._upload
@@ -83,7 +83,7 @@ class _Stream:
             self._room.shut()
 
     async def end(self) -> UploadResult:
-        """Nothing more comes: make the name appear."""
+        """End the stream, and wait until the file is committed."""
         self._pieces.put(b"")
         return await self._upload
 
@@ -94,7 +94,7 @@ class _Stream:
             await self._upload
 
     def drop(self) -> None:
-        """The same, and nobody waits."""
+        """Cancel the upload without waiting for it to end."""
         Deferred.fromCoroutine(self.cancel())  # type: ignore[unused-awaitable]
 
 
@@ -148,7 +148,7 @@ class OutputFile(io.BufferedIOBase):
 
     @property
     def is_over(self) -> bool:
-        """Whether it was published or given up."""
+        """Whether the file was committed or discarded."""
         return self._over
 
     def _check(self) -> None:
@@ -223,7 +223,7 @@ class OutputFile(io.BufferedIOBase):
             super().close()
 
     def __del__(self) -> None:
-        """Never waits, because garbage is collected on any thread."""
+        """Discard a file that was never closed, and warn.  This must not block, since any thread may run it."""
         is_lost = not self._over and os.getpid() == self._process
         stream = self._forget()
         if stream is not None:

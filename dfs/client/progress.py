@@ -12,7 +12,10 @@ WINDOW = 5.0  # seconds of history that the rate is taken from
 
 @frozen
 class Progress:
-    """``total`` and ``remaining`` (seconds) are None while unknown; ``rate`` is bytes a second."""
+    """
+    The progress of a transfer.  ``total`` and ``remaining`` (seconds) are None while unknown; ``rate`` is bytes a
+    second.
+    """
 
     done: int
     total: int | None
@@ -40,12 +43,12 @@ class Meter:
         self.last_progress = seconds()
 
     def skip(self, count: int) -> None:
-        """These bytes need no transfer."""
+        """Count bytes as done that needed no transfer."""
         self.done += count
         self._tell()
 
     def advance(self, count: int) -> None:
-        """These bytes moved."""
+        """Count bytes that were transferred."""
         now = self._seconds()
         self.done += count
         self._moved += count
@@ -62,7 +65,7 @@ class Meter:
             self._observer(self.progress())
 
     def progress(self) -> Progress:
-        """Now."""
+        """The current progress, with the recent rate and the estimated time left."""
         began, moved = self._marks[0]
         elapsed = self._seconds() - began
         rate = max(0.0, (self._moved - moved) / elapsed) if elapsed > 0 else 0.0

@@ -109,7 +109,7 @@ _of_parents: list[ReactorThread] = []  # never freed: the coroutines on them wou
 
 
 def reactor_thread() -> ReactorThread:
-    """That of this process."""
+    """The reactor thread of this process, which is created on first use."""
     global _thread
     with _lock:
         if _thread is None:
@@ -160,7 +160,7 @@ class ThreadClient:
 
     @classmethod
     def connect(cls, meta: str | Iterable[str] | None, options: dict[str, Any]) -> ThreadClient:
-        """Make one, and raise at once what :func:`dfs.client.api.connect` raises."""
+        """Create a client.  The errors of :func:`dfs.client.api.connect` are raised at once."""
 
         async def nothing(_: api.Client) -> None:
             pass
@@ -192,12 +192,12 @@ class ThreadClient:
         return thread.begin(run)
 
     def soon(self, call: Callable[[], object]) -> None:
-        """Call it on the reactor's thread, unless this process has not used the client.  Never waits."""
+        """Schedule ``call`` on the reactor's thread, unless this process has not used the client.  Never waits."""
         if self._thread is not None and self._thread is _thread:
             self._thread.reactor.callFromThread(call)
 
     def __del__(self) -> None:
-        """Whoever unpickles clients and files, as the workers of a pool do, seldom closes them."""
+        """Close the client.  Pool workers that unpickle clients and files seldom do so themselves."""
         client = self._client
         if client is not None:
             self.soon(lambda: Deferred.fromCoroutine(client.close()))

@@ -35,12 +35,14 @@ _used: WeakSet[RecipeQueue] = WeakSet()
 
 
 async def close_queues(reactor: object) -> None:
-    """For a program that ends without closing its clients."""
+    """Close all recipe queues of a reactor, for a program that ends without closing its clients."""
     await gather(reactor, [queue.close() for queue in _used if queue._reactor is reactor])
 
 
 async def store_recipes(requests: SharedRequests, name: str) -> None:
-    """All that the file lacks; none where it is plain or gone, or where the servers are older than recipes."""
+    """
+    Store the recipes that a file lacks.  Does nothing if the file is plain or gone, or the servers predate recipes.
+    """
     with suppress(FileNotFound, UnknownRequest):
         while isinstance(recipe := await requests.context.ask(GetRecipe(name), object), Recipe):
             data = recipe_codec.encode(recipe)
@@ -62,7 +64,7 @@ class RecipeQueue:
         self._room, self._rested = Gate(), Gate()
 
     async def add(self, name: str) -> None:
-        """Returns at once, unless many wait."""
+        """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""
         if len(self._names) >= CROWDED:
             self._rested.open()
             await self._wait(self._room, PATIENCE)
@@ -83,7 +85,7 @@ class RecipeQueue:
             await at_most(self._reactor, PATIENCE, self._running)
 
     async def _wait(self, gate: Gate, seconds: float) -> None:
-        """Until somebody opens the gate, or for so long."""
+        """Shut the gate, and wait at most ``seconds`` for it to be opened."""
         gate.shut()
         timer = self._reactor.callLater(seconds, gate.open)
         await gate.passed()

@@ -9,8 +9,11 @@ from attrs import frozen
 
 @frozen
 class UploadResult:
-    """``sent``: bytes that this call stored; ``resumed``: bytes found durable; ``digest``: ``dfs1:`` + hex;
-    ``warning``: a sentence where an interrupted upload could not have been resumed, though that was wanted."""
+    """
+    The result of an upload.  ``sent``: bytes that this call stored; ``resumed``: bytes found durable; ``digest``:
+    ``dfs1:`` + hex; ``warning``: a sentence where an interrupted upload could not have been resumed, though that was
+    wanted.
+    """
 
     name: str
     file_id: int
@@ -26,8 +29,10 @@ class UploadResult:
 
 @frozen
 class DownloadResult:
-    """``digest`` is ``dfs1:`` + hex; ``path`` is where the bytes are, "-" for a stream; ``short_circuit`` is how many
-    bytes came from files of this machine's chunk servers, and not over the network."""
+    """
+    The result of a download.  ``digest`` is ``dfs1:`` + hex; ``path`` is where the bytes are, "-" for a stream;
+    ``short_circuit`` is how many bytes came from files of this machine's chunk servers, and not over the network.
+    """
 
     name: str
     size: int
@@ -48,7 +53,8 @@ class Mismatch:
 
 @frozen
 class SyncResult:
-    """So many ``files`` with so many ``bytes`` were copied, ``skipped`` as being there already, and ``deleted``.
+    """
+    The result of a sync: the ``files`` and ``bytes`` copied, and the files ``skipped`` as up to date or ``deleted``.
 
     :ivar differing: how many names a dry run would change.
     :ivar warnings: the first hundred, such as the settings of a bucket that were not copied.

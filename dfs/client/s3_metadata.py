@@ -64,7 +64,7 @@ def etag_of(info: FileInfo) -> str:
 
 
 def from_headers(headers: dict[str, str]) -> Properties:
-    """Raises BadRequest."""
+    """The properties that S3 headers describe.  Raises BadRequest."""
     return _described(tuple([each for each in headers.items() if each[0].startswith(_DESCRIBING)]))
 
 
@@ -121,7 +121,7 @@ def tags_of(properties: Properties) -> list[tuple[str, str]]:
 
 
 def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], most: int = MAX_TAGS) -> Properties:
-    """With these in place of its tags.  Raises BadRequest."""
+    """A copy of ``properties`` with its tags replaced.  Raises BadRequest."""
     if not len(dict(tags)) == len(tags) <= most or any(not 0 < len(key) <= 128 or len(v) > 256 for key, v in tags):
         raise BadTags(f"give up to {most} different keys of 1 to 128 characters, values of up to 256")
     removed = dict.fromkeys(TAG + key for key, _ in tags_of(properties))
@@ -129,7 +129,7 @@ def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], most: int
 
 
 def checked(properties: Properties) -> Properties:
-    """Raises BadRequest where the cluster would not keep them."""
+    """Return ``properties`` unchanged.  Raises BadRequest if they exceed the cluster's limits."""
     keys, length = MAX_OWN - SPARE_KEYS, MAX_PROPERTIES - SPARE_BYTES
     longest = max(len(text.encode()) for text in (properties.content_type, *(each.key for each in properties.own)))
     if len(properties.own) > keys or length_of(properties) > length or longest > MAX_TEXT:

@@ -172,7 +172,7 @@ class Trees:
     async def _each(
         self, infos: AsyncIterator[FileInfo], act: Callable[[str], Awaitable[FileInfo]], told: OnFileDone, parallel: int
     ) -> None:
-        """Do it with every file; what is there no more needs nothing."""
+        """Call ``act`` for every file.  A file that is gone by then is no error."""
         check_parallel(parallel)
         feeding = Lock()
 
@@ -240,7 +240,7 @@ class LocalFolder:
         return path
 
     def _make(self, folder: str) -> None:
-        """Make it, unless a link leads it elsewhere (S44)."""
+        """Create a folder, unless a symbolic link would put it outside the output folder (S44)."""
         out = self._real_path(self._out)
         if posixpath.commonpath([out, self._real_path(folder)]) != out:
             raise LocalFileError(f"{folder} leads out of {self._out} by a link", "choose another folder with --out")

@@ -90,7 +90,10 @@ def differs(found: Difference) -> bool:
 
 @frozen
 class Undo:
-    """One undo.  ``told`` is called after each name, with the error if it failed."""
+    """
+    Restores names to what they were at an earlier moment.  ``told`` is called after each name, with the error if it
+    failed.
+    """
 
     _context: Context
     _client: Names
@@ -115,7 +118,7 @@ class Undo:
     async def _restore_settings(
         self, removed: Mapping[str, FolderRemoval]
     ) -> tuple[list[str], list[tuple[Difference, DFSError]]]:
-        """Returns the folders for which it was done, and those for which it failed."""
+        """Restore the settings of removed top folders.  Returns the folders that succeeded, and the failures."""
         done, failed = [], list[tuple[Difference, DFSError]]()
         for folder, removal in removed.items():
             try:
@@ -133,7 +136,7 @@ class Undo:
     async def _undo_all(
         self, differences: Iterable[Difference], untold: type[DFSError] | tuple[()] = ()
     ) -> list[tuple[Difference, DFSError]]:
-        """Returns those that failed.  Errors of the class ``untold`` are left to a second try."""
+        """Undo the differences, and return the failures.  Errors of the class ``untold`` are left to a second try."""
         told, todo, failed = self._told, iter(differences), list[tuple[Difference, DFSError]]()
 
         async def work() -> None:

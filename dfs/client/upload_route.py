@@ -64,7 +64,7 @@ def upload_any(
 
 
 def check_source(source: object) -> None:
-    """Raises TypeError unless it can be uploaded."""
+    """Raises TypeError unless ``source`` is of a type that can be uploaded."""
     is_usual = isinstance(source, bytes | str | os.PathLike | AsyncIterator) or hasattr(source, "read")
     if not is_usual and not ISource.providedBy(source):
         raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")

@@ -28,7 +28,10 @@ class Versions:
         self._context = context
 
     async def enable(self, folder: str) -> None:
-        """From now on a replaced or deleted file stays as a version until it is erased.  Needs the right `manage`."""
+        """
+        Enable versioning: a replaced or deleted file then stays as a version until it is erased.  Needs the right
+        `manage`.
+        """
         await self._change(m.SetVersioning, m.Done, under(folder), Versioning.ENABLED)
 
     async def suspend(self, folder: str) -> None:
@@ -78,7 +81,9 @@ class Versions:
         return await self._change(m.EraseVersion, Version, name, version_id, bypass)
 
     async def erase_older(self, version: Version) -> Version:
-        """As :meth:`erase`, for one that was listed.  Raises FileNotFound if it is gone or has become the newest."""
+        """
+        Erase a noncurrent version that a listing returned.  Raises FileNotFound if it is gone or has become the newest.
+        """
         listed = version.name, version.version_id, version.changed_ms
         return await self._context.mutate(lambda operation: m.EraseOlderVersion(operation, *listed), Version)
 

@@ -124,7 +124,7 @@ class Walk:
                 self._skipped(Skipped(here, f"cannot be read: {error.strerror}", failed=True))
 
     def _file(self, entry: os.DirEntry[str]) -> str | None:
-        """Its path, if it is a file to be uploaded; a folder's turn comes later."""
+        """The path of a directory entry, if it is a file to upload.  A folder is queued for later."""
         if entry.is_symlink():
             self._skipped(Skipped(entry.path, "is a link and is not followed"))
         elif entry.is_dir(follow_symlinks=False):

@@ -33,11 +33,14 @@ class MetadataBackups:
         self._context = context
 
     async def state(self) -> m.Backups:
-        """How many there are, how old the newest is, and whether another one is due."""
+        """How many backups there are, how old the newest is, and whether another one is due."""
         return await self._context.ask(m.GetBackups(), m.Backups)
 
     async def make(self) -> m.Backups:
-        """Store one now, as an admin.  It counts once it was read back and had the state hash of the tables."""
+        """
+        Back up the metadata now, as an admin.  The backup counts once it has been read back and matches the state hash
+        of the tables.
+        """
         context, reader = self._context, self._context.runtime.entropy(16)
         await self._check_room()
         copies, spec = await context.policies.copies(m.BACKUP_NAME, None)
@@ -60,7 +63,10 @@ class MetadataBackups:
             raise ClusterFull("the disks are too full for a backup of the metadata", "delete files, or add a disk")
 
     async def _alive_nodes(self) -> list[m.NodeInfo]:
-        """Those that have told their space.  A new leader counts a node as alive before it has heard from it."""
+        """
+        The live chunk servers that have reported their space.  A new leader counts a node as alive before it has heard
+        from it.
+        """
         reactor = self._context.runtime.reactor
         deadline = reactor.seconds() + REPORTS_PATIENCE
         while True:
@@ -87,7 +93,7 @@ class MetadataBackups:
                 return
 
     async def _read_back(self, info: m.FileInfo, opened: m.TablesOpened) -> int:
-        """Returns the length of the snapshot stream."""
+        """Download and verify a backup.  Returns the length of the snapshot stream."""
         from dfs.client.admin.backup_check import BackupCheck  # here, because it delays every command
 
         runtime, check = self._context.runtime, BackupCheck(opened)

@@ -49,7 +49,9 @@ DAMAGE_OF: dict[type[DFSError], Damage] = {
 
 @frozen
 class Finding:
-    """One thing that is wrong; ``index`` None: with the file as a whole; ``node`` "": with the record.
+    """
+    A problem that a check found.  ``index`` is None if it concerns the whole file, and ``node`` is "" if it concerns
+    the metadata record.
 
     :ivar is_past: the file was deleted or replaced, and only the trash or the history keeps it.
     :ivar is_shared: it was deleted or replaced, and a copy, or the past under another name, shares its bytes.
@@ -186,7 +188,10 @@ class DeepCheck:
     async def _replica(
         self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination
     ) -> list[Finding] | None:
-        """None if it was read and is sound.  No finding if it has moved or its file is gone."""
+        """
+        Verify one replica.  Returns None if it is sound, and otherwise the findings, which are empty if it has moved or
+        its file is gone.
+        """
         self.replicas += 1
         error = await self._read(part, chunk, node, destination)
         if isinstance(error, Forbidden):  # a page of the survey may take longer than its grants last

@@ -29,7 +29,7 @@ class ComposedFile:
 
     @property
     def candidate(self) -> Candidate:
-        """As a file that wants its name."""
+        """This file as a Candidate for its name."""
         file = self.recipe.file
         shape = file.size, file.chunk_size, file.replication, file.created_ms
         return Candidate(file.file_id, file.name, not self.shortage, *shape, (), (), False, ())

@@ -32,9 +32,11 @@ BATCH = 8
 
 @define
 class Report:
-    """All together.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding.
+    """
+    The totals of a check.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding.
     ``silent`` counts, by server, replicas that were not read and whose server is silent.  They are no findings.
-    ``past`` counts those of the ``files`` that only the trash or the history keeps."""
+    ``past`` counts those of the ``files`` that only the trash or the history keeps.
+    """
 
     files: int = 0
     chunks: int = 0
@@ -99,8 +101,10 @@ async def check_files(
 async def _read(
     surveyed: AsyncIterator[Part], replicas: DeepCheck, at_once: int
 ) -> AsyncIterator[tuple[Part, list[Finding]]]:
-    """Each part with what is wrong with its replicas.  Small files are read together, about ``at_once`` chunks of
-    them.  With 0 nothing is read."""
+    """
+    Yield each part with the findings about its replicas.  Small files are read together, about ``at_once`` chunks of
+    them.  With 0 nothing is read.
+    """
     batch: list[Part] = []
     chunks = 0
     async for part in surveyed:

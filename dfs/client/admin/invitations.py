@@ -22,7 +22,7 @@ PREFIX, LOGIN_PREFIX = "invite1:", f"login1:{INVITED}"
 
 
 async def make_invitation(users: Users, runtime: Runtime) -> Login:
-    """Also removes the invitations that have expired.  Raises DFSError."""
+    """Create an invitation, and remove those that have expired.  Raises DFSError."""
     for account in await users.list():
         if is_invitation(account.user) and not account.keys:
             with suppress(FileNotFound):

@@ -37,7 +37,8 @@ class KeyState:
 
 
 class Rotation:
-    """All methods raise DFSError.
+    """
+    Rotates and retires cluster keys.  All methods raise DFSError.
 
     :param cluster_key: what the key file at ``path`` holds.
     :param patience: seconds that the nodes have for one step.

@@ -181,7 +181,10 @@ class Monitor:
         return await self._context.ask(poll, Notifications)
 
     async def poll_members(self, poll: PollNotifications) -> list[Notifications]:
-        """For gateways that reach no leader: ask each member the same.  The answers are in the order of addresses."""
+        """
+        For gateways that reach no leader: send the poll of :meth:`poll_notifications` to every member.  The answers are
+        in the order of addresses.
+        """
         runtime, caller = self._context.runtime, self._context.caller
 
         async def one(address: str) -> Notifications | None:

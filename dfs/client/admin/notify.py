@@ -40,7 +40,7 @@ def _check(target: m.NotifyTarget) -> None:
 
 
 class Notify:
-    """For admins.  Every call raises DFSError."""
+    """Manage the targets of notifications, as an admin.  Every call may raise DFSError."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -169,7 +169,7 @@ def _servers(servers: Iterable[Mapping[str, Any]]) -> Iterable[Family]:
 
 
 def _disks(document: Mapping[str, Any]) -> Family:
-    """Of several servers with one name the living one counts, as in :func:`_servers`."""
+    """The metric of disk states.  If servers share a name, the live one counts, as in :func:`_servers`."""
     servers = sorted(document["chunk_servers"], key=lambda server: server["state"] != "dead")
     disks = {server["name"]: server.get("disk") for server in (*document["meta"], *servers)}
     samples = tuple(

@@ -109,7 +109,7 @@ class Report:
 
 
 class Server:
-    """One chunk server, by its address; asked again and connected to anew for as long as patience lasts."""
+    """A connection to one chunk server, which reconnects and retries until the patience runs out."""
 
     def __init__(self, runtime: Runtime, identity: Identity, address: str, patience: float) -> None:
         self._runtime, self._identity, self._patience = runtime, identity, patience
@@ -119,7 +119,7 @@ class Server:
         self._connection: IConnection | None = None
 
     async def ask(self, request: object) -> object:
-        """Raises the error of the answer, or Unavailable."""
+        """Send a request and return the answer.  Raises the server's error, or Unavailable."""
         clock = self._runtime.reactor
         deadline = clock.seconds() + self._patience
         while True:
@@ -136,7 +136,7 @@ class Server:
             await pause(clock, 0.2)
 
     async def page(self, after: bytes) -> ReplicaPage:
-        """What it holds above a position."""
+        """The next page of the server's replicas, starting after the position ``after``."""
         page = await self.ask(ListReplicas(after, PAGE))
         if not isinstance(page, ReplicaPage) or page.upto <= after:
             raise BadRequest(f"{self.address} does not list its replicas: is it a chunk server?")
@@ -217,7 +217,8 @@ class Rebuild:
         self.report = Report()
 
     async def run(self, known_below: int = 0, unknown: Container[int] = ()) -> Report:
-        """All of it; Report.  Raises DFSError before anything was changed where the cluster is not fit for it.
+        """
+        Run the rebuild and return its Report.  Raises DFSError, before any change, if the cluster is not fit for it.
 
         :param known_below: the metadata came from a backup that knew all about the files with lower ids.
         :param unknown: the exceptions among those.
@@ -270,7 +271,7 @@ class Rebuild:
 
     @property
     def founding(self) -> bytes:
-        """Of the chunk servers; b"" if none has registered yet."""
+        """The founding id that the chunk servers report, or b"" if none has registered yet."""
         return max(server.founding for server in self._servers)
 
     async def answers(self, name: str, address: str) -> bool:
@@ -305,7 +306,10 @@ class Rebuild:
     # ---- who is there
 
     async def _new_founding(self) -> bytes:
-        """Of the new metadata: all of its nodes that answer must name the same.  Raises Unavailable, WrongCluster."""
+        """
+        The founding id of the new metadata servers.  All that answer must agree on it.  Raises Unavailable,
+        WrongCluster.
+        """
         found: dict[bytes, str] = {}
         clock = self._runtime.reactor
         deadline = clock.seconds() + self._settings.patience
@@ -332,8 +336,10 @@ class Rebuild:
         return next(iter(found))
 
     async def _reach_servers(self, founding: bytes) -> None:
-        """Raises Unavailable where one does not answer and all are wanted, WrongCluster where they do not belong
-        together."""
+        """
+        Connect to the chunk servers.  Raises Unavailable if a required one does not answer, and WrongCluster if they
+        belong to different clusters.
+        """
         for address in self._settings.chunk_servers:
             server = Server(self._runtime, self._identity, address, self._settings.patience)
             try:
@@ -378,7 +384,9 @@ class Rebuild:
         return composed
 
     async def _read_recipe(self, server: Server, replica: DescribedReplica) -> None:
-        """If the replica is of one that was not read yet.  It counts only if its label vouches for it."""
+        """
+        Read the recipe in a replica, if it holds a new one.  A recipe counts only if it matches the replica's label.
+        """
         held, label = replica.held, replica.description.label.name if replica.description else ""
         part = parse_label_name(label)[1]
         if part is None or part.number or held.file_id in self._recipes or held.length > MIN_CHUNK_SIZE:
@@ -463,7 +471,10 @@ class Rebuild:
         await self._recover_some(metadata, names, batch)
 
     async def _recover_backup(self, metadata: LeaderCaller, candidate: Candidate) -> None:
-        """It is no user's file, so it is not reported.  The metadata keeps it until it has made newer ones."""
+        """
+        Recover a metadata backup.  It is not reported, because it is no user's file.  The metadata keeps it until it
+        has made newer ones.
+        """
         if candidate.whole and not candidate.rival and not self._settings.dry_run:
             with suppress(FileExists, FileNotFound, BadRequest, UnknownRequest):
                 await self._record(metadata, candidate, candidate.name)
@@ -484,7 +495,7 @@ class Rebuild:
         self._show(finding)
 
     async def _recover_list(self, metadata: LeaderCaller, names: Names, composition: Composition) -> None:
-        """Its files, each after the rows that it shows."""
+        """Recover the files of a composition, each after the extent rows that it uses."""
         pages = list(reversed(composition.pages))
 
         async def record(file: ComposedFile, name: str) -> bool:
@@ -503,7 +514,7 @@ class Rebuild:
                 self._count(await self._name(own, *names.name_of(own), partial(record, file)))
 
     async def _recover(self, metadata: LeaderCaller, names: Names, candidate: Candidate) -> Finding:
-        """Record one file, under its own name or apart."""
+        """Record one file, under its own name or else under its ``lost_name``."""
         file_id, told = candidate.file_id, candidate.contradictions
         if not candidate.whole:
             own = candidate.name or lost_name(candidate)
@@ -522,7 +533,7 @@ class Rebuild:
     async def _name(
         self, candidate: Candidate, name: str, why: str, record: Callable[[str], Awaitable[bool]]
     ) -> Finding:
-        """Record it under this name, or apart where that is taken."""
+        """Record a file under ``name``, or under its ``lost_name`` if that is taken."""
         file_id, told, new = candidate.file_id, candidate.contradictions, True
         try:
             if not self._settings.dry_run:
@@ -539,7 +550,10 @@ class Rebuild:
         return Finding(verdict, file_id, name, candidate.size, why, told)
 
     async def _record(self, metadata: LeaderCaller, candidate: Candidate, name: str) -> bool:
-        """In parts; whether any of it was new.  Raises FileExists where the name is another's."""
+        """
+        Record a file in the metadata, in batches.  Returns whether any of it was new.  Raises FileExists if another
+        file has the name.
+        """
         new = False
         count, shards = len(candidate.chunks), {found.index: found for found in candidate.shards}
         step = MAX_RECOVERED // 16 if shards else MAX_RECOVERED

@@ -103,7 +103,7 @@ class Candidate:
 
 
 class Assembly:
-    """One file, fed with the replicas of each of its chunks in order."""
+    """Reassembles one file from the replicas of its chunks, which are added in order."""
 
     def __init__(self, file_id: FileId) -> None:
         self._file_id = file_id
@@ -118,7 +118,7 @@ class Assembly:
         self._contradictions: list[str] = []
 
     def add(self, index: int, replicas: Sequence[DescribedReplica]) -> None:
-        """All replicas of one chunk, of any generation, at least one; indexes ascend."""
+        """Add all replicas of one chunk: at least one, of any generation.  Call it in ascending order of ``index``."""
         if is_shard(index):
             self._shards.setdefault(chunk_of(index), []).extend(replicas)
             return
@@ -240,7 +240,7 @@ class Histories:
         self._assemblies: dict[int, Assembly] = {}
 
     def add(self, index: int, replicas: Sequence[DescribedReplica]) -> None:
-        """All replicas of one chunk; indexes ascend."""
+        """Add all replicas of one chunk.  Call it in ascending order of ``index``."""
         apart: dict[int, list[DescribedReplica]] = {}
         for replica in replicas:
             apart.setdefault(replica.held.generation >> HISTORY_SHIFT, []).append(replica)
@@ -334,7 +334,7 @@ def shortage(candidate: Candidate) -> str:
 
 
 def ranges(numbers: Iterable[int]) -> str:
-    """As in ``0-3, 7``; ``numbers`` ascend."""
+    """Format ascending numbers as ranges, such as ``0-3, 7``."""
     runs: list[list[int]] = []
     for number in numbers:
         if runs and runs[-1][1] == number - 1:

@@ -92,7 +92,7 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
 
 
 async def _pages(context: Context, prefix: str) -> AsyncIterator[tuple[SurveyPage, bool]]:
-    """Each with whether the server has applied the prefix.  An older one gives all files."""
+    """Yield each survey page, and whether the server filtered it by the prefix.  Older servers return all files."""
     try:
         page = await context.ask(Survey(b"", ROWS, prefix), SurveyPage)
     except UnknownRequest:

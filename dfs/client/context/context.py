@@ -112,7 +112,7 @@ class Older:
 
 
 def without_properties(request: object) -> object:
-    """The same request as version 0.1 knows it."""
+    """A copy of the request without properties, which version 0.1 does not know."""
     if isinstance(request, GetFile | ListFiles):
         return evolve(request, properties=False)
     if isinstance(request, OpenFiles):
@@ -125,7 +125,7 @@ def without_properties(request: object) -> object:
 
 
 def in_the_past(request: object, when: When) -> object:
-    """The same request about another moment.  Raises Forbidden for one that changes something."""
+    """A copy of the request that reads at the moment ``when``.  Raises Forbidden if the request is a change."""
     if isinstance(request, GetFile | ListFiles | OpenRange):
         return evolve(request, when=when)
     if isinstance(request, OpenFiles):
@@ -187,7 +187,7 @@ class Context:
         return Policies(self.runtime.reactor.seconds, self.ask)
 
     async def log_in(self) -> None:
-        """Before the first request.  Raises Unavailable, SettingError."""
+        """Find the login to use.  Call this before the first request.  Raises Unavailable, SettingError."""
         await self.search.finish(self.runtime, self.caller, self.patience)
 
     def held_up(self, lasted: float, reason: object) -> None:
@@ -203,7 +203,7 @@ class Context:
         return (self.search.probe or self.caller).obstacle(after)
 
     def read(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
-        """As :meth:`ask`, for GetFile, ListChunks and ListFiles: of any member where the client was made so."""
+        """Like :meth:`ask`, for GetFile, ListChunks and ListFiles.  With ``any_member`` a follower may answer."""
         if isinstance(request, ListChunks) and request.shown_by and self.search.login is None:
             request = evolve(request, shown_by=None)  # only rights need it, and older servers do not know it
         return self._ask(request, answer, self.any_member)

@@ -115,7 +115,7 @@ def _failed(failure: object) -> None:
 
 
 def _read(disk: IDisk, place: ReplicaPlace, piece: ChunkInfo) -> bytes | DiskError | None:
-    """On the disk's thread.  None if other bytes lie there, or none."""
+    """Read and verify a piece of a local file, on the disk's thread.  Returns None if it is missing or differs."""
     try:
         with closing(disk.open(place.path, writable=False)) as file:
             content = file.pread(piece.length, place.offset)

@@ -43,8 +43,10 @@ class Patience:
             self._since, self._moves = now, True
 
     def is_over(self, reason: object) -> bool:
-        """It failed for this reason: whether that has lasted too long.  If not, the reason is what the client waits
-        for (:meth:`dfs.client.api.Client.obstacle`)."""
+        """
+        Record a failure, and return whether the failures have outlasted the patience.  If not, the reason is what the
+        client waits for (:meth:`dfs.client.api.Client.obstacle`).
+        """
         now = self._seconds()
         if self._since is not None:
             self.lasted += now - self._since

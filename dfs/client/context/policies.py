@@ -43,7 +43,7 @@ class Policies:
         return (await self.answer_for(name)).policy
 
     async def answer_for(self, name: str) -> FolderPolicy:
-        """All that the leader says of a file's folder."""
+        """The leader's cached answer about the policy of a file's top folder."""
         folder = top_folder(name)
         until, answer = self._known.get(folder, (-1.0, NONE))
         return await locked(self._asking, lambda: self._look_up(folder)) if until < self._seconds() else answer

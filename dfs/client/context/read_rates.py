@@ -13,7 +13,8 @@ RATIO = 8
 
 
 class ReadRates:
-    """By the server's name.  Pure.
+    """
+    The recent read rates of chunk servers, by name.  Pure.
 
     :ivar reads: those in progress.
     """
@@ -38,12 +39,12 @@ class ReadRates:
         self._rates[node] = (rate, now)
 
     def get(self, node: str, now: float) -> float | None:
-        """None where it is not known."""
+        """A server's read rate, or None if there is no recent measurement."""
         found = self._rates.get(node)
         return found[0] if found is not None and now - found[1] < MEMORY else None
 
     def slow(self, nodes: Iterable[str], now: float) -> set[str]:
-        """Those beside which another of them is far faster."""
+        """The servers among ``nodes`` that are far slower than the fastest of them."""
         known = {node: last[0] for node in nodes if (last := self._rates.get(node)) and now - last[1] < MEMORY}
         best = max(known.values(), default=0.0)
         return {node for node, rate in known.items() if best > RATIO * rate}

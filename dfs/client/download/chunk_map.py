@@ -41,12 +41,12 @@ T = TypeVar("T")
 
 
 def is_composed(info: FileInfo) -> bool:
-    """Whether it has no chunks of its own, but shows those of other files."""
+    """Whether a file has no chunks of its own, and refers to those of other files."""
     return info.size > 0 and not info.count
 
 
 async def find_file(context: Context, name: str) -> FileInfo:
-    """Raises FileNotFound."""
+    """Look up a file by name, with its properties.  Raises FileNotFound."""
     return await context.read(GetFile(name, None, properties=True), FileInfo)
 
 

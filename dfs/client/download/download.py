@@ -119,7 +119,7 @@ def lock_partial(disk: IDisk, path: str) -> IDiskLock:
 
 
 def check_replaceable(disk: IDisk, path: str) -> None:
-    """What is no file is never replaced by one, whoever says --force.  Blocks; raises OutputExists."""
+    """Refuse to replace a folder, a pipe or a device, even with --force.  Blocks; raises OutputExists."""
     stat = disk.stat(path)
     if stat.is_folder or stat.is_stream:
         what = "a folder" if stat.is_folder else "a pipe or a device"
@@ -145,7 +145,7 @@ class FileDownload:
         self._memory = ByteSemaphore(CODED_MEMORY)
 
     async def run(self, parallel: int) -> None:
-        """Raises LocalFileError, OutputExists, ChunkUnreadable and what metadata says."""
+        """Download the file.  Raises LocalFileError, OutputExists, ChunkUnreadable, or a metadata server's error."""
         try:
             await self._check_target()
             known = await self._threads.run(self._disk.exists, self._partial)

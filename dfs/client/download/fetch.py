@@ -102,7 +102,9 @@ class Fetch:
         return sorted(replicas, key=lambda each: (rank[each.node], reads[each.node], draw()))
 
     async def _attempt(self, remaining: list[Replica], destination: Destination) -> bool:
-        """Ask the first of ``remaining`` (whoever answers or fails is taken off it); True when the bytes are there."""
+        """
+        Try the first replica of ``remaining``, removing each that answers or fails.  Returns whether the bytes arrived.
+        """
         opened = await open_first(self._context, self._wanted, destination, remaining, self._note)
         if opened is None:
             return False

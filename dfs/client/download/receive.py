@@ -99,7 +99,7 @@ class ChunkSink:
             await waiter
 
     def _settle(self) -> None:
-        """Whoever waits is told, once nothing more is taken and the thread is done."""
+        """Wake the waiters, once the stream is over and the thread has finished."""
         if self._over and not self._busy:
             waiters, self._waiters = self._waiters, []
             for waiter in waiters:
@@ -159,7 +159,7 @@ class ChunkSink:
             self._verify()
 
     def _write(self, blocks: list[Block]) -> int:
-        """On a thread: check, hash and keep."""
+        """Verify, hash and write blocks.  Runs on a thread."""
         comparison, end = self._comparison, blocks[-1].offset + blocks[-1].length
         for block in blocks:
             if not block_is_sound(block):

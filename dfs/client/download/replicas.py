@@ -31,7 +31,7 @@ LAST = 4
 
 
 def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int, ...]]:
-    """By node: the lower, the better to read from."""
+    """Rank the replicas for reading, by node name.  Lower is better."""
     paths, addresses = context.pool.paths, {each.node: each.address for each in replicas}
     slow = context.read_rates.slow(addresses, context.runtime.reactor.seconds())
     return {
@@ -58,7 +58,7 @@ class ChunkRange:
 
     @property
     def whole(self) -> bool:
-        """All of the chunk."""
+        """Whether the range covers the whole chunk."""
         return self.offset == 0 and self.length == self.chunk.length
 
     def expected_of(self, node: str) -> Expected:
@@ -131,7 +131,10 @@ async def open_first(
 
 
 class _Race:
-    """Who answers first.  The others, and those that come after it was given up, are let go of."""
+    """
+    A hedged read: the first replica to answer wins.  The losers are released, as are answers that come after the race
+    was abandoned.
+    """
 
     def __init__(self, context: Context, failed: Callable[[str, BaseException], None]) -> None:
         self._context = context
@@ -140,14 +143,14 @@ class _Race:
         self.result: Deferred[Opened | None] = Deferred()
 
     def enter(self, node: str, opening: Deferred[Opened]) -> None:
-        """One more takes part."""
+        """Add a replica to the race."""
         entered = opening.addCallbacks(self._won, self._lost, callbackArgs=(node,), errbackArgs=(node,))
         self._running[node] = entered
         if entered.called:
             self._leave(node)
 
     def waits_for(self, node: str) -> bool:
-        """Whether it has neither answered nor failed: it was slower, and may be sound."""
+        """Whether ``node`` has neither answered nor failed.  It may be sound and merely slow."""
         return node in self._running
 
     def _leave(self, node: str) -> None:

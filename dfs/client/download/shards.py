@@ -191,7 +191,7 @@ class ShardFetch:
         return pieces
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:
-        """Nothing is written after this returns, even if it is cancelled."""
+        """Write pieces to the destination.  Nothing is written after this returns, even if it is cancelled."""
         if isinstance(destination, PieceDestination):  # it copies nothing
             destination.write(offset, pieces)
             return True
@@ -216,7 +216,7 @@ def _wrong(wanted: ChunkRange) -> ChunkUnreadable:
 
 
 def _decode(found: Mapping[int, Sequence[memoryview]], wanted: ChunkRange) -> Pieces:
-    """On a thread.  Raises ChunkUnreadable."""
+    """Decode a chunk from its shards and verify its SHA-256, on a thread.  Raises ChunkUnreadable."""
     chunk = erasure.decode_parts(found, wanted.chunk.length)
     if erasure.sha256_of(chunk) != wanted.chunk.sha256:
         raise _wrong(wanted)
@@ -224,7 +224,7 @@ def _decode(found: Mapping[int, Sequence[memoryview]], wanted: ChunkRange) -> Pi
 
 
 def _recovered(found: Mapping[int, Sequence[memoryview]], position: int, wanted: ChunkRange) -> Pieces:
-    """On a thread.  Raises ChunkUnreadable."""
+    """Reconstruct a range of the shard at ``position`` from other shards, on a thread.  Raises ChunkUnreadable."""
     pieces = erasure.recover(found, position)
     if pieces is None:
         sentence = f"a range of chunk {wanted.chunk.index} of {wanted.name!r} was decoded wrongly"

@@ -46,7 +46,8 @@ HELD_OFF = 60.0
 
 
 class Copy:
-    """One chunk on its way from a file into its destination.
+    """
+    Copies one chunk from a local chunk server's file to its destination.
 
     :ivar done: bytes so far.
     """
@@ -58,8 +59,10 @@ class Copy:
         self.done = 0
 
     def run(self, files: IFilePassing, name: str, question: bytes, timeout: float) -> bool:
-        """On a thread: whether the chunk is written now.  Raises DiskError, ReplicaCorrupt, and what the
-        destination raises."""
+        """
+        Copy the chunk, on a thread.  Returns whether it was written.  Raises DiskError, ReplicaCorrupt, and what the
+        destination raises.
+        """
         file = files.ask_for_file(name, question, timeout)
         if file is None:
             return False

@@ -20,7 +20,7 @@ class BadPolicy(BadRequest):
 
 
 class PolicyTooLarge(BadPolicy):
-    """It is beyond a limit."""
+    """A policy exceeds a size limit."""
 
 
 class UnsupportedPolicy(BadPolicy):
@@ -36,7 +36,7 @@ def shown(value: object) -> str:
 
 
 def statements_of(text: bytes) -> list[tuple[str, Any]]:
-    """Each statement with the words that name it.  Raises BadPolicy."""
+    """Parse a policy into its statements, each with a label for error messages.  Raises BadPolicy."""
     if len(text) > MAX_POLICY:
         raise PolicyTooLarge(f"a policy may have at most {MAX_POLICY} bytes")
     try:
@@ -75,7 +75,9 @@ def listed(condition: object) -> list[str]:
 
 
 def json_text(encoded: bytes) -> str:
-    """Of UTF-8, or of UTF-16 as PowerShell writes it, without a byte order mark.  Raises ValueError."""
+    """
+    Decode JSON text from UTF-8, or UTF-16 as PowerShell writes it, and drop any byte order mark.  Raises ValueError.
+    """
     try:
         return encoded.decode(json.detect_encoding(encoded))
     except UnicodeDecodeError as error:

@@ -172,7 +172,7 @@ def _rights(actions: list[str]) -> int:
 
 
 def _resources(resources: list[str], bucket: str) -> tuple[bool, list[str]]:
-    """Whether they name the bucket itself, and the prefixes of the objects that they name."""
+    """Whether the resources name the bucket itself, and the object prefixes that they name."""
     names_bucket, prefixes = False, []
     for resource in resources:
         name, slash, pattern = resource.removeprefix(ARN).partition("/")

@@ -43,7 +43,7 @@ class BegunUpload:
     note: str = ""  # stands before the name in its label
 
     def grant(self, name: str, size: int) -> Grant:
-        """For putting its chunk alone."""
+        """The grant for putting this upload's chunk outside a batch."""
         evidence = label_evidence(Label(self.note + name, size, self.placement.chunk_size, self.placement.replication))
         return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
 
@@ -63,7 +63,7 @@ async def put_batch(
 
 
 def as_many(outcomes: Sequence[Outcome], parts: Sequence[object]) -> Sequence[Outcome]:
-    """One outcome a part, or nothing is known of any."""
+    """Return ``outcomes``.  Raises InternalError unless there is exactly one for each part."""
     if len(outcomes) != len(parts):
         raise InternalError(f"{len(outcomes)} outcomes were answered for {len(parts)} parts")
     return outcomes

@@ -127,7 +127,7 @@ def error_of(refusal: Refusal) -> DFSError:
 
 
 class SharedRequests:
-    """Those of one client."""
+    """Batches one client's requests for small files."""
 
     def __init__(self, context: Context) -> None:
         self.context = context
@@ -201,7 +201,7 @@ class SharedRequests:
         return outcome
 
     async def put_coded(self, name: str, file: CodedPut) -> bool:
-        """The same for shards; whether the file has its name."""
+        """Try once to store the shards of a file.  Returns whether the file has its name."""
         with self.under_way():
             if isinstance(commit := await self._shard_puts.add(file), Refusal):
                 raise error_of(commit)
@@ -209,7 +209,10 @@ class SharedRequests:
         return _has_name(outcome)
 
     async def put_shared(self, file: SharedPut) -> bool | None:
-        """The same from shared memory.  None if the file has to go over sockets, under the same id."""
+        """
+        Try once to store a file through shared memory.  Returns whether it has its name.  None if the file has to go
+        over sockets, under the same id.
+        """
         self._under_way += 1
         try:
             outcome = await self._shared_puts.add(file)
@@ -276,7 +279,10 @@ class SharedRequests:
         return found
 
     def _best(self, replicas: tuple[Replica, ...]) -> list[Replica]:
-        """Those that are best to read from.  Files that follow one another mostly have the same replicas."""
+        """
+        The replicas that are best to read from.  The result is cached.  Files that follow one another mostly have the
+        same replicas.
+        """
         now = self.context.runtime.reactor.seconds()
         if replicas != self._ranked[0] or now > self._ranked[1]:
             rank = ranks(self.context, replicas)
@@ -399,7 +405,7 @@ class BatchSink:
                 self._stream.refuse(error)
 
     def block_received(self, block: Block) -> None:
-        """Keep it."""
+        """Buffer a block, and fail if more bytes arrive than were committed."""
         self._pieces += block.pieces
         self._length += block.length
         if self._length > self._most and not self._over:
@@ -408,21 +414,21 @@ class BatchSink:
             self.whole.errback(error)
 
     def end_received(self, length: int, sha256: bytes) -> None:
-        """All is here."""
+        """Fire ``whole`` with the buffered bytes."""
         if not self._over:
             self._over = True
             content, self._pieces = b"".join(self._pieces), []  # frees the receive buffers for the next batch
             self.whole.callback(content)
 
     def stream_failed(self, error: DFSError) -> None:
-        """It ends too early."""
+        """Fail ``whole``, because the stream ended early."""
         if not self._over:
             self._over = True
             self.whole.errback(error)
 
 
 def _has_name(outcome: FinishOutcome) -> bool:
-    """Raises StaleGeneration unless the chunk is committed."""
+    """Whether the outcome says that the file has its name.  Raises StaleGeneration unless the chunk is committed."""
     if outcome not in (FinishOutcome.FINISHED, FinishOutcome.COMMITTED):
         raise StaleGeneration("the bytes were not accepted, because the leader, a disk or the folder has changed")
     return outcome is FinishOutcome.FINISHED
@@ -444,8 +450,10 @@ def _kind(part: SmallUpload) -> tuple[int, int, bool, Scheme | None]:
 
 
 def _reserved_bytes(part: SmallUpload) -> int:
-    """All files of a request get the same targets.  So a medium file counts as its share of one put, and the next
-    put goes to other servers."""
+    """
+    The weight of a file in a batch of reservations.  All files of a request get the same targets.  So a medium file
+    counts as its share of one put, and the next put goes to other servers.
+    """
     share = part.upload.size * ASKED_BYTES // MAX_MEDIUM if part.upload.size > MAX_SMALL else 0
     return max(share, _upload_bytes(part))
 
@@ -472,7 +480,7 @@ def _coded_bytes(part: CodedUpload) -> int:
 
 
 def _shared_bytes(part: SharedPut) -> int:
-    """Its bytes in the request, or its share of the bytes of one batch."""
+    """The weight of a file in a batch: its bytes in the request or its share of the content, whichever is more."""
     return max(64 + 56 * len(part.pieces) + 4 * len(part.name), -(-part.whole.length * ASKED_BYTES // MAX_MEDIUM))
 
 

@@ -37,8 +37,10 @@ class CodedPut:
 
 
 async def put_shards(context: Context, files: Sequence[CodedPut]) -> list[CommitShards | Refusal]:
-    """For each file the commit of its durable shards, or why one is missing.  All have the same placement.  Raises
-    QuorumFailed."""
+    """
+    Store the shards of files that share one placement.  Returns for each file its commit, or why a shard is missing.
+    Raises QuorumFailed.
+    """
     placement = files[0].begun.placement
     scheme, wholes = placement.scheme, tuple([file.whole for file in files])
     assert scheme is not None
@@ -61,7 +63,10 @@ async def put_shards(context: Context, files: Sequence[CodedPut]) -> list[Commit
 
 
 def _part(file: CodedPut, position: int) -> SmallChunk:
-    """It has the checksums from before the proof, so the server stores only what was proven."""
+    """
+    Describe one shard for a batch.  Its checksums predate the proof of the coding, so the server stores only what was
+    proven.
+    """
     begun, shard = file.begun, file.shards[position]
     first, *more = [crc for block in shard.blocks for crc in block.crcs]
     named = begun.file_id, begun.generation

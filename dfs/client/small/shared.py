@@ -22,7 +22,10 @@ class SharedPut:
 
 
 async def put_shared(context: Context, files: Sequence[SharedPut]) -> Sequence[FinishOutcome | None]:
-    """All have the same placement.  None for each if they are to go over sockets.  Raises DFSError."""
+    """
+    Store files with one placement through shared memory.  Returns None for each if they must go over sockets.  Raises
+    DFSError.
+    """
     uploads = tuple([_described(file) for file in files])
 
     async def put(memory: str) -> Sequence[FinishOutcome]:
@@ -36,6 +39,9 @@ async def put_shared(context: Context, files: Sequence[SharedPut]) -> Sequence[F
 
 
 def _described(file: SharedPut) -> SharedUpload:
-    """It has the checksums from before the proof, so the servers store only what was proven."""
+    """
+    Describe a file in shared memory.  Its checksums predate the proof of the coding, so the servers store only what was
+    proven.
+    """
     pieces = [SharedPiece(one.digest, tuple([crc for each in one.blocks for crc in each.crcs])) for one in file.pieces]
     return SharedUpload(file.name, file.begun.file_id, file.whole.sha256, tuple(pieces), fast_hashes(file.pieces))

@@ -74,11 +74,11 @@ class HeldSource:
         self._left = [_held(content)] if content else []
 
     async def next_body(self) -> BufferedBody | None:
-        """The only one, once."""
+        """The file's only chunk on the first call, and None after that."""
         return self._left.pop() if self._left else None
 
     async def check_unchanged(self) -> None:
-        """Nothing changes it."""
+        """Do nothing: bytes in memory cannot change."""
 
     def close(self) -> None:
         """Nothing is open."""
@@ -157,7 +157,10 @@ class SmallWriter:
         return begun, begun is not None and await self._finish(begun, partial(self._put, begun))
 
     async def _write_coded(self, file: SmallUpload, body: ChunkBody) -> tuple[BegunUpload | None, bool]:
-        """It is coded before it asks for its id, so that the files which get the same servers stay together."""
+        """
+        Store an erasure-coded file.  It is coded before its id is requested, so that files with the same servers stay
+        in one batch.
+        """
         assert file.scheme is not None
         try:
             with self._requests.under_way():
@@ -192,7 +195,8 @@ class SmallWriter:
         return True
 
     async def write_created(self, begun: BegunUpload, alone: bool) -> None:
-        """For an upload that is in the tables.
+        """
+        Store and commit an upload that the metadata has already recorded.  A failure aborts it.
 
         :param alone: a shared put has failed already.
         """
@@ -223,7 +227,7 @@ class SmallWriter:
         return False
 
     async def _put(self, begun: BegunUpload) -> bool:
-        """One try in a batch; whether the file has its name."""
+        """Try once to store the file in a batch.  Returns whether it has its name."""
         content, label = self._content, begun.note + self._name
         if self._may_share(begun):
             copy = Shard(deque(cut_blocks(memoryview(content), 0)), len(content), self._sha256, None)
@@ -240,7 +244,7 @@ class SmallWriter:
         return outcome.finished
 
     async def _put_shards(self, begun: BegunUpload, shards: list[Shard]) -> bool:
-        """The same for a coded file."""
+        """Try once to store the file's shards in a batch.  Returns whether it has its name."""
         if self._may_share(begun) and (has_name := await self._put_shared(begun, shards)) is not None:
             return has_name
         whole = WholeChunk(len(self._content), self._sha256)
@@ -253,7 +257,10 @@ class SmallWriter:
         return begun.placement.takes_shared and memory is not None and memory.is_usable
 
     async def _put_shared(self, begun: BegunUpload, pieces: list[Shard]) -> bool | None:
-        """The same from shared memory.  None if it has to go over sockets."""
+        """
+        Try once to store the file through shared memory.  Returns whether it has its name.  None if it has to go over
+        sockets.
+        """
         whole = WholeChunk(len(self._content), self._sha256)
         if (has_name := await self._requests.put_shared(SharedPut(begun, self._name, whole, pieces))) is not None:
             self._meter.advance(whole.length)
@@ -317,7 +324,7 @@ async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo
 
 
 async def _unless_late(context: Context, reading: Deferred[T]) -> T | None:
-    """None once it is time to ask another server, which a batch never does."""
+    """Await a read, or cancel it and return None after ``hedge_after``.  A batch does not hedge by itself."""
     late = context.runtime.reactor.callLater(context.hedge_after, reading.cancel)
     try:
         return await reading
@@ -331,7 +338,7 @@ async def _unless_late(context: Context, reading: Deferred[T]) -> T | None:
 
 
 def _granted(begun: BegunUpload, name: str, size: int) -> UploadGranted:
-    """The same as a single upload is granted."""
+    """Convert an upload that was begun in a batch to the UploadGranted of a single upload."""
     placement = begun.placement
     placements: tuple[Placement, ...] = ()
     if size:

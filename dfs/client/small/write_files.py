@@ -105,7 +105,7 @@ def sync_file(disk: IDisk, path: str) -> None:
 
 
 def _holds(disk: IDisk, path: str, content: bytes, sync: bool) -> bool:
-    """Whether just these bytes are there; with ``sync`` they are durable then, whoever wrote them."""
+    """Whether a local file holds exactly ``content``.  With ``sync`` a matching file is also made durable."""
     if disk.stat(path).length != len(content):
         return False
     file = disk.open(path, writable=False)

@@ -115,7 +115,7 @@ class UploadOptions:
     large_chunk: int = 0  # the chunk size that the leader advises for a long file, or 0
 
     async def unsharing(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Do it; once more where it is an append that needs the file's rows copied first."""
+        """Run ``work``.  If it is an append that needs the file's extent rows copied first, copy them and retry."""
         try:
             return await work()
         except TooManyParts:
@@ -132,7 +132,7 @@ class UploadOptions:
         return self if given is None else evolve(self, properties=with_checksums(given, None))
 
     def chunk_size_for(self, size: int | None) -> int:
-        """That of a new file of so many bytes, None for a stream."""
+        """The chunk size for a new file.  ``size`` is None for a stream."""
         if self.chunk_size is not None:
             return self.chunk_size
         if self.large_chunk and (size or 0) > CHUNK_SIZE:
@@ -186,8 +186,10 @@ async def check_room(context: Context, options: UploadOptions, length: int) -> N
 
 
 async def check_room_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:
-    """The same for a local file.  Blocks of zeros take no space unless they are encrypted.  So a file that is refused
-    is sampled, and asks again with a low estimate of its other blocks."""
+    """
+    Like :func:`check_room`, for a local file.  Blocks of zeros take no space unless they are encrypted.  So a file that
+    is refused is sampled, and asks again with a low estimate of its other blocks.
+    """
     assert source.size is not None
     try:
         await check_room(context, options, source.allocated)
@@ -291,7 +293,7 @@ async def begin(
 
 
 async def _load(folder: ManifestFolder, key: str) -> Manifest | None:
-    """None as well where the folder cannot be read: then none can be kept there either, and the upload says so."""
+    """Load a manifest.  An unreadable folder also gives None; the upload warns when it cannot save one there."""
     try:
         return await folder.load(key)
     except LocalFileError as error:
@@ -308,8 +310,10 @@ async def _forget(folder: ManifestFolder, key: str) -> None:
 
 
 async def _resume(context: Context, manifest: Manifest, options: UploadOptions) -> StartedUpload | None:
-    """None where the former upload is gone, was to replace something else, or its file has lost its name: a new
-    one begins."""
+    """
+    Resume the upload of a manifest.  Returns None if a new one must begin: the former is gone, was to replace something
+    else, or its file has lost its name.
+    """
     has_same_aim = manifest.replaces == options.replaces
     finished = await committed_file(context, manifest.file_id)
     if finished is None and manifest.state == "open" and has_same_aim:
@@ -330,7 +334,10 @@ async def _resume(context: Context, manifest: Manifest, options: UploadOptions) 
 
 
 async def _has_name(context: Context, name: str, info: FileInfo) -> bool:
-    """Its own record does not tell: content that only copies or the past still show keeps the name that it had."""
+    """
+    Whether ``name`` still refers to this file.  The file's record cannot tell, because content that only copies or the
+    history use keeps its former name.
+    """
     try:
         return (await context.ask(GetFile(name, None), FileInfo)).file_id == info.file_id
     except FileNotFound:

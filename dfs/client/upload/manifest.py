@@ -73,7 +73,9 @@ class ManifestFolder:
         self._folder = folder
 
     async def load(self, key: str) -> Manifest | None:
-        """None if there is none that can be understood: then the upload starts anew.  Raises LocalFileError."""
+        """
+        Load a manifest.  Returns None if it is missing or invalid, so the upload starts anew.  Raises LocalFileError.
+        """
         try:
             document: dict[str, Any] | None = await self._threads.run(self._read, key)
         except DiskError as error:
@@ -114,7 +116,7 @@ class ManifestFolder:
         return document if isinstance(document, dict) else None
 
     async def save(self, manifest: Manifest) -> None:
-        """Durable when it returns.  Raises LocalFileError."""
+        """Write a manifest durably.  Raises LocalFileError."""
         try:
             await self._threads.run(self._write, manifest)
         except DiskError as error:
@@ -150,7 +152,7 @@ class ManifestFolder:
                 continue  # another process forgot it
 
     def _is_open(self, name: str) -> bool:
-        """Whether it tells of an upload that may be resumed."""
+        """Whether a manifest describes an upload that may be resumed."""
         try:
             document = self._read(name.removesuffix(".json"))
         except DiskError:
@@ -164,7 +166,7 @@ class ManifestFolder:
             return 0.0
 
     async def finished(self, manifest: Manifest) -> None:
-        """Remember that it is committed: finishing it again is a success that sends nothing."""
+        """Mark an upload as committed, so that repeating it succeeds without sending anything."""
         await self.save(evolve(manifest, state="committed"))
 
     def _path(self, key: str) -> str:

@@ -70,7 +70,7 @@ class Content(Protocol):
         """The next blocks.  The offsets follow one another."""
 
     def sha256(self) -> bytes:
-        """Of all of it, once all was read."""
+        """The SHA-256 of the content, once all of it has been read."""
 
 
 class BodyContent:
@@ -113,7 +113,7 @@ class ChunkSender:
         self._ahead = content.read(0)
 
     def _ended(self, result: R) -> R:
-        """The answer came, or the put failed: whoever waits at the gate looks again."""
+        """Wake the sender, because the answer came or the put failed."""
         self._over = True
         self._gate.open()
         return result

@@ -12,7 +12,7 @@ MEMORY = 30.0  # seconds after which a server that failed is tried again
 
 
 class KnownServers:
-    """Those that the upload's placements have named."""
+    """The chunk servers that an upload's placements have named, and which of them failed."""
 
     def __init__(self, context: Context) -> None:
         self._paths, self._seconds = context.pool.paths, context.runtime.reactor.seconds
@@ -29,7 +29,7 @@ class KnownServers:
         self._cut_off = name
 
     def could_be_better(self, placement: Placement) -> bool:
-        """Whether it names a server that failed, or another of its servers would be a better primary."""
+        """Whether a placement names a server that failed, or has a better candidate for its primary."""
         self._addresses |= {target.name: target.address for target in placement.targets}
         while len(self._addresses) > MAX_NODES:
             del self._addresses[next(iter(self._addresses))]

@@ -37,7 +37,7 @@ class ChunkBody(Protocol):
 
     @property
     def last(self) -> bool:
-        """No chunk follows."""
+        """Whether this is the last chunk of the file."""
 
     @property
     def memory(self) -> int:
@@ -59,11 +59,11 @@ class ISource(Interface):
         """A coroutine: raises LocalFileChanged if the bytes read may not be one state of the file."""
 
     def close() -> None:
-        """Release it."""
+        """Release the source."""
 
 
 class IResizableSource(ISource):
-    """One that chooses its chunk size, where the user has not."""
+    """A source that chooses its own chunk size if the user has not."""
 
     def choose_chunk_size(large: int) -> Any:
         """A coroutine: the size, before the first body.  ``large`` is the size that is advised if the source is long,
@@ -124,13 +124,15 @@ class BufferedBody:
 
 
 def properties_of(stat: FileStat) -> Properties | None:
-    """The time and the permissions of a local file, for whoever fetches it again."""
+    """The modification time and mode of a local file, as properties that a download can restore."""
     return known_properties(stat.modified_ns, stat.mode) if stat.modified_ns or stat.mode else None
 
 
 def known_properties(modified_ns: int, mode: int) -> Properties:
-    """In properties 0 means "unknown".  So the time 0, and any before it, is kept as 1 ns, and a mode without any
-    permission keeps the bit of a regular file."""
+    """
+    Properties for a time and a mode that are known.  In properties 0 means "unknown".  So the time 0, and any before
+    it, is kept as 1 ns, and a mode without any permission keeps the bit of a regular file.
+    """
     return Properties(min(max(1, modified_ns), (1 << 63) - 1), mode or S_IFREG)
 
 
@@ -158,7 +160,7 @@ class PathSource:
         self.properties: Properties | None = None
 
     async def open(self) -> None:
-        """Open it.  Raises LocalFileError."""
+        """Open the file.  Raises LocalFileError."""
         try:
             stat = await self._threads.run(self._disk.stat, self._path)
             if stat.is_folder:
@@ -284,7 +286,7 @@ class StreamSource:
         """A stream has only one state."""
 
     def close(self) -> None:
-        """Whoever opened the stream closes it."""
+        """Do nothing: the caller owns the stream."""
 
 
 def from_file_object(file: BinaryIO, lane: ILane, chunk_size: int) -> StreamSource:

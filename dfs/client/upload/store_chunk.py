@@ -174,7 +174,7 @@ class ChunkUploader:
             )
 
     def _judge(self, error: DFSError, placement: Placement, patience: Patience) -> None:
-        """Raise what no other placement can mend, and what has lasted too long."""
+        """Raise if another placement cannot fix the error, or if the patience has run out."""
         if isinstance(error, FINAL):
             raise error
         if patience.is_over(error):

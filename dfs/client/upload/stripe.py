@@ -96,7 +96,7 @@ def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
 
 
 def fast_hashes(shards: Sequence[Shard]) -> tuple[bytes, ...]:
-    """As they are committed."""
+    """The fast hashes of the shards, for their commit."""
     return tuple([shard.fast_hash for shard in shards if shard.fast_hash])
 
 
@@ -206,7 +206,7 @@ class StripeWriter:
         self, shards: list[Shard], label: Description, moved: Callable[[int], None], position: int,
         connection: IConnection,
     ) -> tuple[WrittenShard, bytes]:  # fmt: skip
-        """One shard as it is durable, and its receipt."""
+        """Store one shard.  Returns its description once it is durable, and the server's receipt."""
         context, placement, target = self._context, self._placement, self._placement.targets[position]
         shard = shards[position]
         assert placement.grant is not None

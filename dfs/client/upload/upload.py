@@ -143,7 +143,7 @@ class Upload:
             del body  # else each worker that waits keeps the bytes of a chunk, beyond the bound
 
     async def _store(self, body: ChunkBody) -> Stored:
-        """Its memory is given back as early as can be, so the next chunk is coded while this one waits for disks."""
+        """Store one chunk.  Its memory is released early, so the next chunk is coded while this one waits for disks."""
         held = min(self._storing.memory_for(body), self._memory.size)
 
         def keep(count: int) -> None:
@@ -307,7 +307,7 @@ async def _keep(folder: ManifestFolder, manifest: Manifest) -> str:
 
 
 async def _remember(folder: ManifestFolder, manifest: Manifest | None) -> None:
-    """Mark a manifest as committed.  The file is there whether or not this works: the next time finds out again."""
+    """Mark a manifest as committed.  A failure is harmless, because the next run asks the cluster."""
     try:
         if manifest is not None and manifest.state != "committed":
             await folder.finished(manifest)
