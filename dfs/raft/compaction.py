@@ -88,7 +88,7 @@ class Compactor:
         self._seen_at = seconds()
 
     def applied(self, count: int) -> None:
-        """So many entries more were applied."""
+        """Record that ``count`` more entries were applied."""
         self._applied_since += count
         self._applied_at = self._seconds()
 
@@ -168,7 +168,7 @@ class Compactor:
         return index if parked is None else min(index, parked)
 
     def _before_last(self, *lengths: int) -> list[int]:
-        """On the lane."""
+        """Call the storage's ``before_last`` for each length.  Runs on the lane."""
         return [self._storage.before_last(length) for length in lengths]
 
     def _watch(self, done: Deferred[Any]) -> None:

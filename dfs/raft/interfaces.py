@@ -99,7 +99,7 @@ class ISnapshotSource(Interface):
         """The next at most ``limit`` bytes of the stream; b"" at the end (the stream carries its own checks)."""
 
     def close() -> None:
-        """Release it; idempotent."""
+        """Release the snapshot.  Idempotent."""
 
 
 class ISnapshotSink(Interface):

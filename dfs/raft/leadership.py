@@ -26,7 +26,7 @@ class Leadership:
         self._announced: int | None = None
 
     def watch(self, observer: object) -> None:
-        """One more observer, a LeadershipObserver."""
+        """Add a LeadershipObserver."""
         self._observers.append(cast(LeadershipObserver, observer))
 
     def stands(self, soft_state: SoftState) -> None:
@@ -44,7 +44,7 @@ class Leadership:
         self._tell(True, term)
 
     def ended(self) -> None:
-        """This member leads no more, or stops."""
+        """Tell the observers that this member has lost the leadership or is stopping."""
         if self._announced is not None:
             term, self._announced = self._announced, None
             self._tell(False, term)

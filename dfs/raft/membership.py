@@ -133,14 +133,14 @@ def without(configuration: Configuration, name: str) -> Configuration:
 
 
 def with_contacts(configuration: Configuration, known: Mapping[str, str]) -> Configuration:
-    """The same members; contacts that it lacks are taken from ``known``."""
+    """A copy of the configuration, with missing contacts filled in from ``known``."""
     contacts = {name: known.get(name, "") for name in configuration.members}
     contacts.update(configuration.contacts)
     return evolve(configuration, contacts=tuple(sorted((n, c) for n, c in contacts.items() if c)))
 
 
 def fits(configuration: Configuration) -> bool:
-    """Whether it can be written, now and when all of its members have been removed one after the other."""
+    """Whether a configuration fits MAX_CONFIGURATION, even with a tombstone for each of its members."""
     tombstones = sum(1 + len(name.encode()) for name in configuration.members)
     try:
         return len(encode_configuration(configuration)) + tombstones <= MAX_CONFIGURATION

@@ -194,7 +194,7 @@ class RaftNode:
         return self._running.core if self._running is not None else None
 
     def _serves(self) -> RunLoop:
-        """Raises Stopped where this node does not."""
+        """The run loop.  Raises Stopped unless the node is serving."""
         if self._running is None or not self._running.serving or self._running.stopping:
             raise Stopped("the node is not running")
         return self._running
@@ -302,7 +302,7 @@ class RaftNode:
         return self._running.core.applied_index if self._running is not None else 0
 
     def status(self) -> RaftStatus:
-        """At once, from memory."""
+        """The status of this member, read from memory."""
         return status_of(self.config, self._running)
 
     def watch_leadership(self, observer: object) -> None:

@@ -127,7 +127,7 @@ class RunLoop:
         self._transfers.stop()
 
     def fatal(self, failure: Failure) -> None:
-        """The end, told once, to whoever knows what to say of it."""
+        """Stop serving after a fatal error, and report the error once."""
         if not self.serving:
             return
         self.silence()
@@ -176,7 +176,7 @@ class RunLoop:
         return taken.to if self.core.transferee is None else await self._transfers.wait(taken.to)
 
     async def hand_over(self) -> None:
-        """A planned stop: whoever has caught up furthest takes over first, if anybody does."""
+        """Before a planned stop, try to transfer leadership to the most up-to-date member."""
         self.stopping = True
         if self.core.role is not Role.LEADER:
             return
@@ -199,7 +199,10 @@ class RunLoop:
             self._transport.members_changed(reached)
 
     def _note_incoming(self, mark: SnapshotMark, configuration: bytes) -> Deferred[None]:
-        """After all that was submitted: the log may not have begun anew yet after the snapshot before."""
+        """
+        Record an incoming snapshot after all submitted writes, since the log may not yet have been reset for the
+        previous snapshot.
+        """
         noted: Deferred[None] = Deferred()
 
         def note() -> None:
@@ -259,7 +262,7 @@ class RunLoop:
             self.fatal(Failure())
 
     def _carry_out(self, ready: Ready) -> None:
-        """What one Ready asks for, in its order."""
+        """Carry out the effects of one Ready, in order."""
         if ready.membership is not None:
             self._reach(ready.membership)
         for outgoing in ready.messages_now:
@@ -342,7 +345,7 @@ class RunLoop:
         return core.commit_index > core.kept_commit or len(voters - full - self.refusing) >= core.configuration.quorum
 
     def _rest(self) -> None:
-        """Until the core has to do something by itself, or hears something."""
+        """Pause the ticker until the core's next timer is due or an input arrives."""
         self._quiet = self.core.quiet_ticks
         self._ticker.rest(self._quiet)
 
@@ -393,6 +396,6 @@ class RunLoop:
             self._transport.send(member, encode_message(message))
 
     def _reply_after_term(self, member: str, reply: SnapshotReply) -> None:
-        """Once the present term is durable: after what the next turn gives to the disk."""
+        """Queue a reply until the current term is durable, which is after the next turn's write."""
         self._replies.append((member, reply))
         self.ask_turn()

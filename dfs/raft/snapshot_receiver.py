@@ -90,7 +90,7 @@ class SnapshotReceiver:
         self.stopped = False
 
     def received(self, sender: str, piece: SnapshotPiece) -> None:
-        """One piece, whose term the core has checked."""
+        """Handle a piece of a snapshot.  The core has already checked its term."""
         mark = SnapshotMark(piece.index, piece.mark_term)
         reception = self._reception
         if not self._core.wants_snapshot(mark):
@@ -140,7 +140,7 @@ class SnapshotReceiver:
             return False
 
     def _unwanted(self, sender: str, mark: SnapshotMark) -> None:
-        """It brings nothing that is missing; or too little, where the tables were lost."""
+        """Decline a snapshot: as INSTALLED if this member needs none, or as REFUSED if it needs a newer one."""
         too_little = self._core.needs_snapshot
         self._answer(sender, mark, 0, SnapshotProgress.REFUSED if too_little else SnapshotProgress.INSTALLED)
 
@@ -152,7 +152,7 @@ class SnapshotReceiver:
         return self._reception
 
     def _write(self, reception: _Reception, data: bytes) -> None:
-        """On the lane."""
+        """Write a piece to the state machine's sink, opening it if needed.  Runs on the lane."""
         if reception.sink is None:
             reception.sink = self._applier.machine.receive_snapshot()
         reception.sink.write(data)
@@ -177,7 +177,7 @@ class SnapshotReceiver:
         when(noted, lambda refused: None if refused else self._switch(sink, reception), self._failed)
 
     def _switch(self, sink: ISnapshotSink, reception: _Reception) -> None:
-        """Who belongs as of the mark is on disk: the state machine may follow."""
+        """Commit the snapshot to the state machine, now that its configuration is on disk."""
         if self.stopped:
             self._abandon(reception)
             return
@@ -236,6 +236,6 @@ class SnapshotReceiver:
 
 
 def _abort(reception: _Reception) -> None:
-    """On the lane, after the writes that were asked for."""
+    """Discard a partly received snapshot.  Runs on the lane, after the queued writes."""
     if reception.sink is not None:
         reception.sink.abort()

@@ -295,7 +295,7 @@ class SnapshotSender:
             self._rest(transfer, f"it cannot be created: {failure.getErrorMessage()}")
 
     def _rest(self, transfer: _Transfer, reason: str) -> None:
-        """Give it up, and let some time go by before the next try."""
+        """Abandon a transfer, and back off exponentially before the next try."""
         former = self._rests.get(transfer.member)
         timeouts = FIRST_REST if former is None else min(2 * former.timeouts, LONGEST_REST)
         self._rests[transfer.member] = _Rest(self._ticks + timeouts * self._election_ticks, timeouts, reason)
@@ -312,7 +312,10 @@ class SnapshotSender:
         self._close(transfer)
 
     def _close(self, transfer: _Transfer) -> None:
-        """On the lane, after a read that may be under way.  If it is still opening, ``_opened`` closes it."""
+        """
+        Close a transfer's source on the lane, after any read in progress.  If it is still opening, ``_opened`` closes
+        it.
+        """
         if transfer.source is not None:
             when(
                 self._applier.run(transfer.source.close),

@@ -79,7 +79,8 @@ def _end_of(storage: LogStorage, is_interrupted: bool = False) -> LogEnd:
 
 
 def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
-    """Of a stopped member. Raises RaftError, DiskError.
+    """
+    The end of a stopped member's log.  Raises RaftError, DiskError.
 
     :param is_interrupted: a recovery was begun on it and not finished.  What :func:`go_on_alone` has appended is then
         left out, because its term is the highest although it holds no change.
@@ -121,7 +122,10 @@ def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
 
 
 def last_commands(disk: IDisk, folder: str) -> Generator[bytes, None, None]:
-    """Those in the log of a stopped member, the latest first. Close it. Raises RaftError, DiskError."""
+    """
+    Yield the commands in a stopped member's log, latest first.  The caller must close the generator.  Raises RaftError,
+    DiskError.
+    """
     storage = open_log(disk, folder)
     try:
         for index in range(storage.last_index, storage.base.index, -1):

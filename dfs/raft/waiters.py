@@ -62,7 +62,7 @@ class Proposals:
         return len(self._queued) + len(self._appended)
 
     def add(self, payload: bytes) -> Deferred[bytes]:
-        """Queue one for the next turn; Busy beyond the limit of queued bytes."""
+        """Queue a proposal for the next turn.  Raises Busy if too many bytes are queued."""
         if self._queued_length + len(payload) > self._limit:
             raise Busy("too many changes are waiting; try again soon")
         waiter = _Proposal(payload, Deferred(lambda _: setattr(waiter, "done", True)))
@@ -131,7 +131,7 @@ class Reads:
         self._confirmed: list[tuple[int, int, int, Deferred[int]]] = []  # index, number, last tick, answer
 
     def add(self, ask: Callable[[int], Refusal | None], leader: Callable[[], str | None]) -> Deferred[int]:
-        """Begin one; raises what it is refused with."""
+        """Begin a read.  If the core refuses it, the refusal is raised."""
         self._last += 1
         number = self._last
         refusal = ask(number)
@@ -176,7 +176,7 @@ class Reads:
             answer.errback(NotLeader(leader))
 
     def stop(self) -> None:
-        """All end: nothing was confirmed to them."""
+        """Fail all waiting reads with Stopped."""
         waiting = [*self._asked.values(), *(one[-1] for one in self._confirmed)]
         self._asked.clear()
         self._confirmed.clear()
@@ -230,11 +230,11 @@ class Changes:
             waiter.answer.errback(OutcomeUnknown(reason))
 
     def deposed(self, commit_index: int) -> None:
-        """This member leads no more: what is not committed, its own or a former leader's, is unknown."""
+        """On losing the leadership, fail all uncommitted changes with an unknown outcome, also a former leader's."""
         self.unknown(commit_index + 1, self._last(), "the leader changed before it was committed")
 
     def stop(self) -> None:
-        """All end as unknown."""
+        """Fail all waiting changes with an unknown outcome."""
         self.unknown(0, self._last(), "the node stopped before the outcome was known")
 
     def _last(self) -> int:
@@ -254,14 +254,14 @@ class Removal:
     _waiting: list[Deferred[None]] = field(factory=list)
 
     def wait(self) -> Deferred[None]:
-        """Fires when it is known."""
+        """Fires when this member knows that it was removed."""
         answer: Deferred[None] = Deferred(lambda _: self._waiting.remove(answer))
         self._waiting.append(answer)
         self._tell()
         return answer
 
     def learned(self) -> None:
-        """It is known from now on."""
+        """Record that this member was removed, and wake the waiters."""
         self.known = True
         self._tell()
 
@@ -286,8 +286,10 @@ class _Transfer:
 
 @define(eq=False)
 class Transfers:
-    """Who waits for a transfer of leadership.  Each waiter gets an answer within ``TRANSFER_TIMEOUTS``
-    election time-outs."""
+    """
+    The callers that wait for a transfer of leadership.  Each waiter gets an answer within ``TRANSFER_TIMEOUTS``
+    election time-outs.
+    """
 
     _core: RaftCore
     _election_ticks: int

@@ -74,7 +74,7 @@ def begun_anew(s: State, index: int, payload: bytes) -> None:
 
 
 def compacted(s: State, index: int) -> None:
-    """Nothing at or below ``index`` is in the log any more; the latest configuration there still counts."""
+    """Forget the configurations at or below ``index`` after a compaction, except the latest, which still applies."""
     while len(s.configurations) > 1 and s.configurations[1].index <= index:
         del s.configurations[0]
 

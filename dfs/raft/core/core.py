@@ -307,7 +307,7 @@ class RaftCore:
 
     @property
     def configuration(self) -> Configuration:
-        """Who belongs to the group, by the last entry that says so, committed or not."""
+        """The latest configuration in the log, whether or not it is committed."""
         return self._state.configuration
 
     def configuration_at(self, index: int) -> bytes:
@@ -356,7 +356,7 @@ class RaftCore:
 
     @property
     def state(self) -> State:
-        """For tests and checks, which must not change it."""
+        """The core's internal state, for tests and checks.  They must not change it."""
         return self._state
 
     def copy(self) -> RaftCore:

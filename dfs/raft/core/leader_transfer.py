@@ -70,7 +70,10 @@ def press(s: State) -> None:
 
 
 def tick(s: State) -> None:
-    """One tick of a transfer, which ends after an election time-out or when its target is gone; or of the rest."""
+    """
+    Advance a leadership transfer, or the pause after one, by a tick.  A transfer ends after an election time-out, or
+    when its target is gone.
+    """
     if s.transferee is None:
         s.transfer_elapsed = min(s.transfer_elapsed + 1, 0)
         if s.needs_snapshot:
@@ -82,8 +85,10 @@ def tick(s: State) -> None:
 
 
 def _last_resort(s: State) -> None:
-    """This leader has no tables: anybody who has some and this log takes over.  Where nobody gets there in time it
-    steps down, for others may be able to elect one whom this member does not reach."""
+    """
+    Transfer leadership from a leader without tables to any member that has tables and the whole log.  If none catches
+    up in time, step down: the others may be able to elect a member that this one cannot reach.
+    """
     begin(s, None)
     s.elapsed += 1
     if s.elapsed > LAST_RESORT_TIMEOUTS * s.config.election_ticks:

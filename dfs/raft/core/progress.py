@@ -15,7 +15,7 @@ import enum
 
 
 class Mode(enum.StrEnum):
-    """How far one follower's log matches the leader's, and what is in flight to it."""
+    """How the leader replicates to a follower: by probing, by streaming entries, or by a snapshot."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -114,7 +114,7 @@ class Progress:
             self.paused = True
 
     def acknowledged(self, index: int) -> bool:
-        """It holds everything up to ``index`` durably; True where that is news."""
+        """Record that the follower holds the log durably up to ``index``.  Returns whether ``match`` advanced."""
         landed = 0
         for last, length in self.flights:
             if last > index:
@@ -130,7 +130,7 @@ class Progress:
         return True
 
     def stuck(self) -> bool:
-        """Once a heartbeat: whether the first append in flight was so already at the former one."""
+        """Whether the oldest append in flight is the same as at the last call.  Call it once per heartbeat."""
         former, self.oldest = self.oldest, self.flights[0][0] if self.flights else 0
         return self.oldest != 0 and self.oldest == former
 

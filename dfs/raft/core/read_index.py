@@ -49,8 +49,10 @@ def send_forwarded(s: State) -> None:
 
 
 def tick_forwarded(s: State) -> None:
-    """One tick of the request that is out: asked again now and then, for it or its answer may be lost; given up
-    after an election time-out."""
+    """
+    Advance the forwarded read request by a tick.  It is resent periodically, in case a message was lost, and abandoned
+    after an election time-out.
+    """
     if s.forward_out is None or s.leader is None:
         return
     s.forward_elapsed += 1
@@ -85,7 +87,7 @@ def wants_round(s: State) -> bool:
 
 
 def own_term_committed(s: State) -> bool:
-    """Before that, a leader does not know what is committed."""
+    """Whether an entry of the current term is committed.  Until then a leader does not know the commit index."""
     return s.log.term(s.commit) == s.term
 
 
@@ -100,7 +102,7 @@ def needs_none(s: State, follows: Callable[[str], bool]) -> bool:
 
 
 def begin_round(s: State) -> None:
-    """All that wait belong to the round that begins now."""
+    """Assign all waiting reads to the quorum round that begins now."""
     if s.waiting_reads and own_term_committed(s):
         s.round_reads.append((s.round, s.commit, tuple(s.waiting_reads)))
         s.waiting_reads = []

@@ -104,8 +104,10 @@ def _speaks(s: State) -> bool:
 
 
 def _membership(s: State) -> Membership:
-    """Until a removal is committed everyone must reach the removed, who may be the leader that waits for their
-    acknowledgements; after that only who tells it so."""
+    """
+    The members that the transport must reach.  Until a removal is committed everyone must reach the removed, who may be
+    the leader that waits for their acknowledgements; after that only who tells it so.
+    """
     leaving = {member: progress.contact for member, progress in s.progress.items() if progress.leaving_index}
     if not config_change.settled(s) and len(s.configurations) > 1:
         former = s.configurations[-2].configuration

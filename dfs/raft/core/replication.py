@@ -166,7 +166,10 @@ def _want_snapshot(s: State, member: str, progress: Progress) -> None:
 
 
 def _ask_for_transfer(s: State, member: str, progress: Progress) -> None:
-    """Unless one is under way: that serves as well, for the log is kept from its mark on."""
+    """
+    Request a snapshot for a member, unless one is under way.  That one suffices, because the log is kept from its mark
+    on.
+    """
     if progress.snapshot_index is None:
         progress.snapshot_index = 0
         s.snapshots_wanted.append(SnapshotWanted(member, s.log.boundary.index))

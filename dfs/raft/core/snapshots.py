@@ -21,7 +21,7 @@ def started(s: State, member: str, mark: SnapshotMark) -> None:
 
 
 def sent(s: State, member: str, mark: SnapshotMark) -> None:
-    """It was installed: go on after it, unless the log did so meanwhile."""
+    """Resume replication after a member has installed a snapshot, unless it has resumed already."""
     progress = _waiting(s, member)
     if progress is None:
         return
@@ -54,6 +54,9 @@ def keep_from(s: State, for_late: bool) -> int:
 
 
 def lagging_from(s: State) -> int:
-    """Of a member that was not heard in this term, the match is unknown, so it may need the whole log."""
+    """
+    The lowest index that a follower fed from the log may still need.  A member not heard in this term has an unknown
+    match, so it may need the whole log.
+    """
     fed = [p for p in s.progress.values() if p.next > s.log.boundary.index and not p.leaving_index]
     return min((progress.match + 1 for progress in fed), default=s.log.last_index + 1)

@@ -193,7 +193,7 @@ class State:
 
     @property
     def me(self) -> str:
-        """This member."""
+        """The name of this member."""
         return self.config.me
 
     @property
@@ -218,8 +218,11 @@ class State:
 
     @property
     def is_apply_due(self) -> bool:
-        """While entries keep coming a follower applies them at the next heartbeat, unless a read waits.  One batch
-        costs far less than its entries one by one, and does not hold up the syncs that the leader waits for."""
+        """
+        Whether committed entries should be applied now.  While entries keep coming a follower applies them at the next
+        heartbeat, unless a read waits.  One batch costs far less than its entries one by one, and does not hold up the
+        syncs that the leader waits for.
+        """
         is_fed = self.is_appending and self.role is Role.FOLLOWER and self.heard_ticks <= self.config.heartbeat_ticks
         return not is_fed or self.awaited > self.handed_apply
 
@@ -239,7 +242,7 @@ class State:
         self.commit = index
 
     def trace(self, line: str) -> None:
-        """One line a transition."""
+        """Add a line about a state transition to the trace, if tracing is on."""
         if self.trace_line is not None:
             self.trace_line(f"{self.config.me} {line}")
 

@@ -21,7 +21,7 @@ class RandomSource(Protocol):
     """The one thing asked of a source of randomness: ``random.Random`` has it."""
 
     def random(self) -> float:
-        """In [0, 1)."""
+        """A random number in [0, 1)."""
 
 
 class Role(enum.StrEnum):

@@ -49,11 +49,11 @@ class HardStateFile:
 
     @classmethod
     def open(cls, disk: IDisk, folder: str) -> HardStateFile:
-        """Raises NotFound, StorageCorrupt."""
+        """Open the file of term and vote in ``folder``.  Raises NotFound, StorageCorrupt."""
         return cls(MirroredRecord.open(disk, f"{folder}/{FILE_NAME}", KIND))
 
     def write(self, state: HardState, commit: int) -> None:
-        """Replace it; durable when it returns.  A term or a vote within a term never goes back (asserted)."""
+        """Replace the hard state durably.  A term or a vote within a term never goes back (asserted)."""
         now = self.state
         assert state.term >= now.term, (state, now)
         assert state.term > now.term or now.vote in (None, state.vote), (state, now)

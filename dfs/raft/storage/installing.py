@@ -40,7 +40,7 @@ class InstallingFile:
         return self._record.payload[_HEAD.size :] if found == mark else b""
 
     def write(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """Durable when it returns.  Raises NoSpace with nothing changed."""
+        """Durably record the snapshot that is being installed.  Raises NoSpace with nothing changed."""
         payload = _HEAD.pack(mark.index, mark.term) + configuration
         if self._record is not None:
             self._record.write(payload)

@@ -92,7 +92,7 @@ class StorageLane:
 
     @property
     def idle(self) -> bool:
-        """Nothing is being written and nothing waits."""
+        """Whether no write is running or queued."""
         return not self._writing and not self._waiting
 
     def outstanding(self) -> float:
@@ -100,8 +100,10 @@ class StorageLane:
         return self._clock.seconds() - self._since if self._since is not None else 0.0
 
     def submit(self, ready: Ready) -> None:
-        """Make it durable after all earlier ones, then report it.  Behind a disk that hangs or is full, one that only
-        has messages is dropped, as the network might drop them."""
+        """
+        Persist a Ready after all earlier ones, then report it.  If a hung or full disk has filled the queue, a Ready
+        with only messages is dropped, as the network might drop them.
+        """
         if not ready.writes and len(self._waiting) >= MOST_WAITING:
             return
         self._submitted += 1

@@ -79,7 +79,7 @@ class Log:
 
     @classmethod
     def open(cls, disk: IDisk, folder: str, incarnation: bytes, segment_length: int = SEGMENT_LENGTH) -> Log:
-        """Recover it: see :mod:`dfs.raft.storage.recovery`.  Raises NotFound, StorageCorrupt."""
+        """Open and recover the log: see :mod:`dfs.raft.storage.recovery`.  Raises NotFound, StorageCorrupt."""
         boundary = MirroredRecord.open(disk, f"{folder}/{BOUNDARY_NAME}", BOUNDARY_KIND)
         base_index, _base_term, first_segment = _BOUNDARY.unpack_from(boundary.payload)
         found = recover(disk, folder, first_segment, base_index)

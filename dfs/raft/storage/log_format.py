@@ -67,7 +67,7 @@ _BATCH = struct.Struct(">BBHIQQQIII")
 
 
 class BadRecord(Exception):
-    """These bytes are not what was written here: torn or corrupt, recovery decides which."""
+    """A record of the log is invalid.  Recovery decides whether it is torn or corrupt."""
 
 
 @frozen
@@ -83,7 +83,9 @@ class SegmentHeader:
 
 @frozen
 class BatchHeader:
-    """What one write made durable; see the module's table.  ``checksum`` is its place in the chain."""
+    """
+    The header of a batch, which is one durable write; see the module's table.  ``checksum`` is its place in the chain.
+    """
 
     count: int
     number: int
@@ -113,7 +115,7 @@ def encode_segment_header(link: int, sequence: int, incarnation: bytes, first_ba
 
 
 def decode_segment_header(data: memoryview | bytes) -> SegmentHeader:
-    """Raises BadRecord."""
+    """Parse and verify the header of a segment.  Raises BadRecord."""
     if len(data) < SECTOR:
         raise BadRecord("the segment header is cut short")
     version, kind, zero, link, sequence, incarnation, first_batch = _SEGMENT.unpack_from(data)

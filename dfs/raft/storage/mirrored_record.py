@@ -40,7 +40,7 @@ _HEAD_LENGTH = _HEAD.size + _CHECKSUM.size
 
 @frozen
 class Copy:
-    """One valid copy."""
+    """A valid copy of a mirrored record."""
 
     sequence: int
     payload: bytes

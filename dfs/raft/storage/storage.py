@@ -138,7 +138,7 @@ class LogStorage:
         )
 
     def write(self, write: Write) -> None:
-        """Carry it out; all of it is durable when it returns.  Raises NoSpace: the log is as it was."""
+        """Carry out a Write.  All of it is durable when this returns.  Raises NoSpace: the log is as it was."""
         self._guarded(self._write, write)
 
     def _write(self, write: Write) -> None:
@@ -201,7 +201,7 @@ class LogStorage:
         self._lock.release()
 
     def _guarded(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
-        """Call it; the first error that is not NoSpace ends this storage for good."""
+        """Call ``function``.  Any error other than NoSpace marks the storage as failed for good."""
         if self._failed is not None:
             raise StorageFailed(f"the storage has already failed: {self._failed}")
         try:
