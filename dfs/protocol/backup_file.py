@@ -46,7 +46,7 @@ class BackupHead:
 
 
 def backup_key(secret: bytes, salt: bytes) -> bytes:
-    """Of one backup, from a key of the cluster."""
+    """Derive the key of one backup from a cluster key and a salt."""
     return hmac.digest(secret, b"dfs metadata backup 1" + salt, "sha256")
 
 

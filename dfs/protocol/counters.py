@@ -91,7 +91,7 @@ class RequestCounters:
         return result
 
     def metrics(self, received: int = 0, sent: int = 0) -> Metrics:
-        """All that was counted, for the wire."""
+        """The counters as a Metrics message."""
         return Metrics(
             uptime_ms=max(0, int(1000 * (self._seconds() - self._started))),
             in_flight=self._in_flight,

@@ -65,7 +65,7 @@ class Scheme:
 
     @classmethod
     def parse(cls, text: str) -> Scheme:
-        """From ``4+2``, or ``3`` for copies.  Raises BadRequest."""
+        """Parse an erasure code such as ``4+2``, or a number of copies such as ``3``.  Raises BadRequest."""
         found = re.fullmatch(r"([0-9]{1,3})(?:\+([0-9]{1,3}))?", text)
         if found is None:
             raise BadRequest(f"{text!r} is not a scheme", "give K+M such as 4+2, a number of copies, or auto")
@@ -86,7 +86,7 @@ class Scheme:
 
     @property
     def word(self) -> str:
-        """As :meth:`parse` reads it."""
+        """The scheme in the syntax that :meth:`parse` reads."""
         return str(self) if self.is_coded else str(self.pieces)
 
     @property
@@ -173,7 +173,7 @@ def piece_length(index: int, chunk_length: int) -> int:
 
 
 def piece_name(index: int) -> str:
-    """For messages."""
+    """The name of a chunk or shard in messages, such as "shard 2 of chunk 0"."""
     return f"shard {position_of(index)} of chunk {chunk_of(index)}" if is_shard(index) else f"chunk {index}"
 
 
@@ -204,7 +204,7 @@ class ShardLabel:
 
     @classmethod
     def decode(cls, said: Description | None) -> ShardLabel | None:
-        """None if it is not the description of a shard."""
+        """Parse a replica's description.  Returns None if the replica is not a shard."""
         found = re.match(r"rs1\.([0-9]+)\.([0-9]+)\.([0-9a-f]{64})\0", said.label.name) if said else None
         if said is None or found is None:
             return None
@@ -270,12 +270,15 @@ def safe_scheme(machines: Sequence[int]) -> Scheme:
 
 
 def is_weaker(scheme: Scheme, other: Scheme, machines: Sequence[int]) -> bool:
-    """Whether it survives fewer lost disks or machines than the other."""
+    """Whether ``scheme`` survives fewer lost disks or machines than ``other``."""
     return scheme.parity < other.parity or machines_survived(scheme, machines) < machines_survived(other, machines)
 
 
 def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False) -> Policy:
-    """Raises BadRequest if the cluster is too small, and names schemes that fit."""
+    """
+    The policy for a scheme on these machines.  Raises BadRequest if the cluster is too small, and names schemes that
+    fit.
+    """
     most, disks = crowding(scheme, machines), sum(machines)
     if most is None:
         coded = [f"{min(disks - m, MAX_DATA)}+{m}" for m in (2, 1) if disks - m >= 2]

@@ -77,14 +77,14 @@ def encode_question(ref: ChunkRef, proof: ReaderProof | None = None) -> bytes:
 
 
 def question_length(beginning: bytes) -> int:
-    """As far as these bytes tell."""
+    """The length of a short-circuit request, as far as its first bytes tell."""
     if beginning.startswith(MAGIC + bytes([WITH_PROOF])):
         return LENGTH + 2 + int.from_bytes(beginning[LENGTH : LENGTH + 2])
     return LENGTH
 
 
 def decode_question(question: bytes) -> Question:
-    """Raises BadRequest."""
+    """Parse a short-circuit request.  Raises BadRequest."""
     if len(question) != question_length(question):
         raise BadRequest(f"a short-circuit request has {len(question)} bytes, not {question_length(question)}")
     magic, version, file_id, index, generation = _QUESTION.unpack_from(question)

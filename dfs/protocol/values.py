@@ -63,10 +63,12 @@ class OwnProperty:
 
 @frozen
 class Properties:
-    """What the user's side says of a file; it has nothing to do with its bytes.
+    """
+    The attributes that a client attaches to a file.  They are independent of its bytes.
 
     ``modified_ns``: when they were changed, since 1970, 0 where nobody knows.  ``mode``: permission bits, 0 where
-    nobody knows.  ``own``: at most MAX_PROPERTIES bytes."""
+    nobody knows.  ``own``: at most MAX_PROPERTIES bytes.
+    """
 
     modified_ns: U64 = 0
     mode: U16 = 0
@@ -81,7 +83,7 @@ class Properties:
         return ""
 
     def changed(self, values: Mapping[str, str | None]) -> Properties:
-        """With these own keys set, or removed where the value is None."""
+        """A copy with these own keys set, or removed where the value is None."""
         merged = {**{each.key: each.value for each in self.own}, **values}
         return evolve(self, own=tuple(OwnProperty(key, value) for key, value in merged.items() if value is not None))
 
@@ -186,14 +188,16 @@ def with_checksums(properties: Properties | None, of: Properties | None) -> Prop
 
 
 def for_other_bytes(properties: Properties) -> Properties:
-    """Without the keys that would hide the new bytes, or make them look corrupt or unchanged.  On a file that S3 did
-    not store, S3_TIME may be the user's own key."""
+    """
+    The properties to keep when a file's content changes.  Keys that would hide the new bytes, or make them look corrupt
+    or unchanged, are dropped.  On a file that S3 did not store, S3_TIME may be the user's own key.
+    """
     outdated = (LINK, SPECIAL, ETAG, CHECKSUM, *S3_DIGESTS, *([S3_TIME] if properties.get(ETAG) else []))
     return properties.changed(dict.fromkeys(outdated))
 
 
 def without_tags(properties: Properties | None) -> Properties:
-    """The same without S3 tags."""
+    """A copy of ``properties`` without S3 tags."""
     given = properties or Properties()
     return evolve(given, own=tuple(each for each in given.own if not each.key.startswith(TAG)))
 
@@ -207,7 +211,7 @@ def length_of(properties: Properties | None) -> int:
 
 
 def check_properties(properties: Properties | None) -> None:
-    """Raises BadRequest where they are too long."""
+    """Raises BadRequest if a file's own properties are too long or too many."""
     if properties is None:
         return
     if (length := length_of(properties)) > MAX_PROPERTIES:
@@ -217,7 +221,7 @@ def check_properties(properties: Properties | None) -> None:
 
 
 def check_name(name: str) -> None:
-    """Raises BadRequest.  Nothing but NUL, emptiness and length is special in a name (S44)."""
+    """Raises BadRequest for an invalid file name.  Nothing but NUL, emptiness and length is special in a name (S44)."""
     try:
         length = len(name.encode())
     except UnicodeEncodeError:
@@ -249,8 +253,10 @@ NO_DIGEST = bytes(32)
 
 
 def extended_digest(digest: bytes, content: bytes, offset: int, length: int) -> bytes:
-    """Of a composed file that gets one more extent: ``length`` bytes, from ``offset`` on, of the content with that
-    digest.  The first extent comes to NO_DIGEST."""
+    """
+    The digest of a composed file after one more extent: ``length`` bytes at ``offset`` of the content whose digest is
+    ``content``.  Pass NO_DIGEST for the first extent.
+    """
     return hashlib.sha256(digest + content + offset.to_bytes(8, "big") + length.to_bytes(8, "big")).digest()
 
 
@@ -274,7 +280,7 @@ class ChunkRef:
 
 
 class Role(enum.IntEnum):
-    """Who speaks (in Hello)."""
+    """The kind of peer, as it states in Hello."""
 
     CLIENT = 1
     META = 2

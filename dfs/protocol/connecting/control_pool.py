@@ -18,7 +18,8 @@ from dfs.runtime.interfaces import Runtime
 
 
 class ControlConnections:
-    """Whoever asks for a connection while it is being opened shares the attempt.
+    """
+    Control connections by address.  Callers that ask for one while it is being opened share the attempt.
 
     :ivar identity: what we say of ourselves on connections made from now on.
     :ivar cluster: the cluster id that the first to answer named, b"" before.

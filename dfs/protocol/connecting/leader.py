@@ -88,8 +88,10 @@ class Route:
         return known[self._turn % len(known)]
 
     def any_address(self) -> str:
-        """Of whatever member: the one that answered last; at first one that is not taken for the leader, which has
-        enough to do; after a failure the next in turn."""
+        """
+        The address for a request that any member can answer.  The first choice avoids the busy leader, and is kept
+        until it fails.
+        """
         if not self._reader:
             first = not self._reader_failed
             leader, self.leader = self.leader, ""
@@ -104,14 +106,14 @@ class Route:
         self._members = tuple(members)[:MAX_HINTS]
 
     def leave(self, address: str) -> None:
-        """This one does not lead, as far as we know."""
+        """Stop preferring ``address``, as the leader or for reads."""
         if self.leader == address:
             self.leader = ""
         if self._reader == address:
             self._reader, self._reader_failed = "", True
 
     def follow(self, hint: str) -> None:
-        """This one may lead."""
+        """Take ``hint`` as the leader's address."""
         self.leader = hint
         if hint not in self._addresses and hint not in self._hinted:
             self._hinted = (*self._hinted, hint)[-MAX_HINTS:]
@@ -192,12 +194,12 @@ class Attempts:
         )
 
     def obstacle(self) -> str:
-        """Why it has not been done yet."""
+        """Why the call has not succeeded yet."""
         lack = self._lack()
         return self._tried() if lack is None else lack.message
 
     def _lack(self) -> DFSError | None:
-        """What the one that leads lacks, or the way to it."""
+        """The error that blames a shortage at the leader or the network path to it, if there is one."""
         for address, error in self._errors.items():
             if isinstance(error, DeadlinePassed) and self._loses_large(address):
                 return large_messages_lost(address)
@@ -218,7 +220,7 @@ def _is_lack(error: DFSError | None) -> bool:
 
 
 def _not_learnt(failure: Failure) -> None:
-    """It leads no more, is of an older version, or nobody waits: those that are known must do."""
+    """Ignore a failed or cancelled request for the members.  The known addresses stay in use."""
     failure.trap(DFSError, CancelledError)
 
 
@@ -248,12 +250,12 @@ class LeaderCaller:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Those that were given."""
+        """The addresses that the caller was created with."""
         return self._addresses
 
     @property
     def known(self) -> tuple[str, ...]:
-        """Those, and the members that were learnt since."""
+        """The given addresses, and those of members learnt since."""
         return self._route.known
 
     @property
@@ -275,7 +277,7 @@ class LeaderCaller:
         self._connections.retire()
 
     def watch_connections(self, watcher: Callable[[IConnection], None]) -> None:
-        """Give it each new connection to a member."""
+        """Call ``watcher`` with each new connection to a member."""
         self._connections.watcher = watcher
 
     def obstacle(self, after: float) -> str:
@@ -372,7 +374,7 @@ class LeaderCaller:
             self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
 
     def _answered(self, request: object, answer: object, connection: IConnection, address: str) -> None:
-        """It leads, unless any node answers such a request."""
+        """Update the route from an answer.  Its sender is the leader, unless any member answers such a request."""
         if isinstance(answer, Members) and answer.leader == answer.node:
             self._learnt(answer)
         elif isinstance(answer, Status):

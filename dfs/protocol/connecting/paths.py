@@ -63,18 +63,18 @@ class Rate:
 
     @property
     def is_low(self) -> bool:
-        """Whether it has been below SLOW for a whole window, and still is."""
+        """Whether the rate has been below SLOW for a whole window, and still is."""
         return self._low_windows > 0 and self.value < SLOW
 
     def is_slow_beside(self, other: Rate) -> bool:
-        """Whether it is low, and the other is far faster even by its latest sample."""
+        """Whether this rate is low, and ``other`` is far higher even by its latest sample."""
         ratio = RATIO * max(1, DOUBT + 1 - self._low_windows)
         return self.is_low and ratio * self.value < min(other.value, other._latest)
 
 
 @define
 class _Sample:
-    """Of a connection in use.  ``owed``: ticks for which it has waited for an acknowledgement."""
+    """The TCP statistics of a connection in use.  ``owed``: ticks for which it has waited for an acknowledgement."""
 
     info: TcpInfo
     owed: int = 0
@@ -95,7 +95,8 @@ class _Path:
 
 
 class Paths:
-    """By address.  A path that was not used for MEMORY seconds is forgotten.
+    """
+    The measured quality of network paths, by address.  A path that was not used for MEMORY seconds is forgotten.
 
     :param dial: opens a connection to an address and a name.
     :param cut: ends all connections to an address, with a sentence that says why.
@@ -139,7 +140,7 @@ class Paths:
         return path.is_silent
 
     def is_slow(self, address: str, others: Iterable[str]) -> bool:
-        """Whether it is slow beside one of the others.  If so, :meth:`bad` tells of it."""
+        """Whether the path to ``address`` is far slower than one of ``others``.  If so, :meth:`bad` lists it."""
         path = self._get(address)
         for other in map(self._get, others) if path.rate.is_low else ():
             if path.rate.is_slow_beside(other.rate):
@@ -148,7 +149,7 @@ class Paths:
         return False
 
     def bad(self) -> tuple[BadPath, ...]:
-        """Those that were lately found to be slow, or to lose large packets."""
+        """The paths that were recently found to be slow, or to lose large packets."""
         found = []
         for address, path in self._paths.items():
             if self.probes.loses_large(address):
@@ -161,7 +162,7 @@ class Paths:
     # ---- what the pool tells
 
     def wanted(self, address: str, name: str) -> None:
-        """Somebody asks for a connection."""
+        """Record that a connection to ``address`` was requested."""
         path = self._get(address)
         path.name, path.used = name, self._clock.seconds()
         self._paths[address] = path
@@ -185,7 +186,7 @@ class Paths:
             self._timer = self._timer or self._clock.callLater(TICK, self._tick)
 
     def unwatch(self, address: str, connection: IConnection) -> None:
-        """It is not in use any more; idempotent."""
+        """Stop measuring a connection that is no longer in use.  Idempotent."""
         path = self._paths.get(address)
         if path is not None and connection in path.samples:
             self._measure(path)

@@ -163,7 +163,7 @@ class BulkPool:
         return connect(self._runtime, address, identity, Purpose.BULK, None, expect, cluster_time=self._cluster_time)
 
     def _is_stale(self, connection: IConnection) -> bool:
-        """Whether it must not get another stream; see TicketPool."""
+        """Whether a connection must not be reused; see TicketPool."""
         return False
 
     def _cut(self, address: str, sentence: str) -> None:
@@ -185,7 +185,7 @@ class BulkPool:
         self._gone(key, place)
 
     def _gone(self, key: _Key, place: _Place) -> None:
-        """A connection, or the try for one, is no more: whoever waits may open another."""
+        """Free the slot of a closed or failed connection, and open a new one for the next waiter."""
         place.count -= 1
         if place.waiting and not self._stopped:
             waiter = place.waiting.popleft()
@@ -205,7 +205,7 @@ class BulkPool:
             self._places.pop(key, None)
 
     def stop(self) -> Deferred[None]:
-        """Close all; those that wait fail.  Fires when all are closed."""
+        """Close all connections, and fail the waiters.  Fires when all are closed."""
         self._stopped = True
         self.paths.stop()
         for early in list(self._early.values()):

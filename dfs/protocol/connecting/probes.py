@@ -27,7 +27,8 @@ def large_messages_lost(address: str) -> Unavailable:
 
 
 class Probes:
-    """One at a time for each address, in the background.
+    """
+    Background probes for paths that lose large packets, one at a time for each address.
 
     :param dial: opens a connection to an address.
     :param passed: told of an address that passes large messages both ways.
@@ -50,7 +51,7 @@ class Probes:
         return is_lost and self._clock.seconds() - found < MEMORY
 
     def start(self, address: str) -> None:
-        """Probe it, unless that is being done or was just done."""
+        """Probe an address, unless a probe is running or has just finished."""
         now = self._clock.seconds()
         self._findings = {each: found for each, found in self._findings.items() if now - found[0] < MEMORY}
         is_fresh = address in self._findings and now - self._findings[address][0] < INTERVAL

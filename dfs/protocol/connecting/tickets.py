@@ -35,7 +35,7 @@ class TicketPool(BulkPool):
         caller.watch_connections(self._ask_early)
 
     async def ticket(self) -> Credential | None:
-        """None for a guest.  Raises what metadata answers."""
+        """A valid ticket, renewed if necessary, or None for a guest.  Raises what metadata answers."""
         if self._caller.identity.credential is None:
             return None
         while (ticket := self._usable()) is None:
@@ -46,7 +46,7 @@ class TicketPool(BulkPool):
         return ticket
 
     def forget_ticket(self) -> None:
-        """After a change of login."""
+        """Drop the cached ticket, after a change of login."""
         self._ticket = None
 
     def _usable(self) -> Credential | None:
@@ -60,7 +60,10 @@ class TicketPool(BulkPool):
             self._ask(self._caller.call(GetTicket(), patience=self._patience))
 
     def _ask_early(self, connection: IConnection) -> None:
-        """If this member does not lead, the ticket is asked for again when it is needed."""
+        """
+        Request a ticket as soon as a connection opens.  If this member does not lead, the ticket is asked for again
+        when it is needed.
+        """
         if self._ticket is None and connection.peer.claim is not None and not self._wanting:
             self._ask(connection.call(GetTicket(), CONNECT_TIMEOUT).addErrback(Failure.trap, DFSError))
 

@@ -68,7 +68,7 @@ class BulkTransport:
         """Bytes that the kernel has not taken."""
 
     def attach(self) -> None:
-        """From now on the reactor's calls come here."""
+        """Take over the transport's ``doRead`` and ``doWrite``."""
         self._transport.doRead = self._read
         self._transport.doWrite = self._write
 
@@ -135,7 +135,7 @@ class BulkTransport:
             return 0 if error.errno in _BUSY else -1
 
     def _forget(self, sent: int) -> None:
-        """So many bytes are the kernel's now."""
+        """Drop from the queue the ``sent`` bytes that the kernel has accepted."""
         waiting = self._waiting
         self.unsent -= sent
         while sent:
@@ -155,7 +155,7 @@ class BulkTransport:
         return None if self._waiting else self._drained()
 
     def _drained(self) -> Any:
-        """As Twisted's own at this point, but for an empty send."""
+        """Handle an empty write queue as Twisted's ``doWrite`` does, but without its empty send."""
         transport = self._transport
         if transport.disconnecting:
             return type(transport).doWrite(transport)

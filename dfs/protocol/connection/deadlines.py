@@ -41,11 +41,11 @@ class Deadlines:
             self._timer.reset(seconds)
 
     def end(self, request_id: int) -> None:
-        """It is over (idempotent); the timer stays, for the next one."""
+        """Remove a request's deadline; idempotent.  The timer keeps running for the next one."""
         self._due.pop(request_id, None)
 
     def stop(self) -> None:
-        """None is called any more."""
+        """Drop all deadlines and cancel the timer."""
         self._due.clear()
         if self._timer is not None:
             self._timer.cancel()

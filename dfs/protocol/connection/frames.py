@@ -123,7 +123,7 @@ def block_frame(request: int, block: Block) -> list[bytes | memoryview]:
 
 
 def seal(cipher: CipherState, pieces: Sequence[bytes | memoryview]) -> bytes | memoryview:
-    """One frame, sealed.  It takes a nonce, so it must be sent, and before the next."""
+    """Encrypt one frame.  This uses up a nonce, so every sealed frame must be sent, in order."""
     length = sum(map(len, pieces)) + TAG_LENGTH
     if length < _COPY_BELOW:
         return length.to_bytes(_PREFIX) + cipher.encrypt(b"".join(pieces))
@@ -201,7 +201,7 @@ class FrameDecoder:
         return [self._behind] if self._filling is None else [self._filling.room, self._behind]
 
     def filled(self, count: int) -> None:
-        """So many bytes were received into :meth:`room`."""
+        """Record that ``count`` bytes were received into :meth:`room`."""
         if self._filling is not None:
             within = min(count, self.missing)
             self._filling.room = self._filling.room[within:]
@@ -248,8 +248,10 @@ class FrameDecoder:
             raise
 
     def _whole_frame(self) -> Frame | None:
-        """The usual one: no BLOCK, sound, and all of it in the piece that came first.  None for any other, of which
-        nothing is taken: what is wrong with it is said elsewhere."""
+        """
+        The fast path: decode a valid frame, other than a BLOCK, that lies wholly in the first buffer.  Otherwise
+        consume nothing and return None; the slow path reports errors.
+        """
         data, at = self._chunks[0], self._at
         start = at + HEADER_LENGTH
         if len(data) < start:
@@ -362,7 +364,7 @@ class FrameDecoder:
         return self._filled_block(self._fill(_Filling(data, data, request, offset, crcs, wanted)))
 
     def _fill(self, filling: _Filling) -> _Filling:
-        """Begin it with what has come already."""
+        """Start filling a buffer with the bytes that have already arrived."""
         self._filling = filling
         while filling.room and self.unread:
             view = self._view(len(filling.room))

@@ -246,7 +246,7 @@ class Served:
         self._port.write(frame, is_last=not self._serving and not self.more_came)
 
     def _over(self, request_id: int, serving: _Serving) -> bool:
-        """It ended by itself; returns whether the peer still wants to know."""
+        """Forget a finished request.  Returns whether the peer still wants the answer."""
         self._serving.pop(request_id, None)
         self._deadlines.end(request_id)
         if not self._port.reading and len(self._serving) < MAX_INCOMING:

@@ -44,7 +44,8 @@ def encode_abort(request_id: int, error: DFSError) -> bytes:
 
 @implementer(IIncomingStream)
 class IncomingStream:
-    """Blocks that come to us.
+    """
+    The receiving side of a stream of blocks.
 
     :param refusal: the frame that tells the sender why we stop: FAILURE for a put, ABORT for a get.
     :param over: called once, when no more blocks are wanted.
@@ -134,7 +135,7 @@ class IncomingStream:
                 self._sink.stream_failed(error)
 
     def finish(self) -> None:
-        """No more calls to the sink; reading goes on."""
+        """Stop calling the sink, and resume reading from the connection."""
         if not self._done:
             self._done = True
             self._watch.stop()
@@ -144,7 +145,8 @@ class IncomingStream:
 
 @implementer(IOutgoingStream)
 class OutgoingStream:
-    """Blocks that go from us.
+    """
+    The sending side of a stream of blocks.
 
     :param over: called once, when nothing more can be written.
     """
@@ -200,7 +202,7 @@ class OutgoingStream:
                 producer.stopProducing()
 
     def finish(self) -> None:
-        """Nothing more is written."""
+        """Close the stream for writing.  Idempotent."""
         if not self._done:
             self._done = True
             self._last = self._port.written
@@ -435,13 +437,13 @@ class StreamSlot:
         return self._incoming_of(stream_id) is not None
 
     def block_came(self, frame: Frame) -> None:
-        """Raises BadRequest for a part of a stream that never was."""
+        """Pass a block to its stream.  Raises BadRequest if the stream never existed."""
         stream = self._incoming_of(frame.request)
         if stream is not None and frame.block is not None:
             stream.block(frame.block)
 
     def end_came(self, frame: Frame) -> None:
-        """Raises BadRequest for a part of a stream that never was."""
+        """End an incoming stream.  Raises BadRequest if the stream never existed."""
         stream = self._incoming_of(frame.request)
         if stream is not None:
             stream.end(frame.body)

@@ -224,8 +224,10 @@ class Port:
             self.abort()
 
     def produce(self, producer: IPushProducer | None) -> None:
-        """Who is to be paused at the high-water mark from now on; None: reading is paused instead, so that answers
-        to a peer that does not take them stay bounded."""
+        """
+        Set the producer to pause at the high-water mark.  With None, reading is paused instead, which bounds the
+        answers queued for a peer that does not read.
+        """
         self._producer = producer
         if producer is not None:
             self.resume("output")

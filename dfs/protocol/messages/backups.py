@@ -57,7 +57,7 @@ class ReadTables:
 
 @record
 class TablesPiece:
-    """Empty at the end."""
+    """A piece of the tables' snapshot stream.  An empty piece marks the end."""
 
     data: Annotated[bytes, Blob(TABLES_PIECE)]
 

@@ -48,7 +48,7 @@ from dfs.protocol.values import (
 
 @record
 class Refusal:
-    """Why one part was not done: a code of dfs.protocol.errors, and its sentences."""
+    """Why one item of a batch failed: a code of dfs.protocol.errors, a message and a hint."""
 
     code: U16
     message: Sentence
@@ -115,7 +115,7 @@ class GrantedUpload:
 
 @record
 class UploadOutcome:
-    """Exactly one of the two, but see ReserveUploads."""
+    """The outcome for one upload.  Exactly one field is set, but see ReserveUploads."""
 
     granted: GrantedUpload | None
     refusal: Refusal | None
@@ -123,8 +123,10 @@ class UploadOutcome:
 
 @record
 class UploadsGranted:
-    """One outcome a part, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the grants to put
-    expire at ``expires_ms``.  ``takes_shared``: the writer may try a PutShared."""
+    """
+    The outcome for each upload of a batch, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the
+    grants to put expire at ``expires_ms``.  ``takes_shared``: the writer may try a PutShared.
+    """
 
     lease_ms: U32
     targets: Targets
@@ -163,7 +165,7 @@ class CommitRefusal:
 
 @record
 class FilesCommitted:
-    """One outcome a part, in order."""
+    """The outcome for each file of a CommitFiles, in order."""
 
     outcomes: Annotated[tuple[CommitRefusal, ...], AtMost(MAX_TOGETHER)]
 
@@ -178,7 +180,7 @@ class DeleteFiles:
 
 @record
 class DeletedFile:
-    """Exactly one of the two: what the file was, or why it is not deleted."""
+    """The outcome of one delete: either the deleted file or a refusal."""
 
     info: FileInfo | None
     refusal: Refusal | None
@@ -186,7 +188,7 @@ class DeletedFile:
 
 @record
 class FilesDeleted:
-    """One outcome a part, in order."""
+    """The outcome for each delete of a batch, in order."""
 
     outcomes: Annotated[tuple[DeletedFile, ...], AtMost(MAX_TOGETHER)]
 
@@ -208,7 +210,7 @@ class OpenedFile:
 
 @record
 class FilesOpened:
-    """One a file, in order."""
+    """The result for each file of an OpenFiles, in order."""
 
     files: Annotated[tuple[OpenedFile, ...], AtMost(MAX_TOGETHER)]
 
@@ -275,7 +277,7 @@ class ChunkOutcome:
 
 @record
 class ChunksWritten:
-    """One outcome a chunk, in order; ``dropped`` as in ChunkWritten."""
+    """The outcome for each chunk of a batch, in order.  ``dropped`` is as in ChunkWritten."""
 
     outcomes: Annotated[tuple[ChunkOutcome, ...], AtMost(MAX_TOGETHER)]
     dropped: Annotated[tuple[NodeName, ...], AtMost(MAX_REPLICATION)]
@@ -301,7 +303,7 @@ class GetChunks:
 
 @record
 class FoundChunk:
-    """Its length (0 where it is refused); metadata knows the SHA-256 that the bytes must have."""
+    """The length of a requested chunk, or 0 and a refusal.  The expected SHA-256 comes from the metadata."""
 
     length: U32
     refusal: Refusal | None
@@ -309,7 +311,7 @@ class FoundChunk:
 
 @record
 class ChunksHead:
-    """One a chunk, in order; comes before a stream with the bytes of all that were found, one after the other."""
+    """The result for each chunk of a GetChunks, in order.  A stream of the found chunks' bytes follows."""
 
     chunks: Annotated[tuple[FoundChunk, ...], AtMost(MAX_TOGETHER)]
 
@@ -380,6 +382,6 @@ class FinishOutcome(enum.IntEnum):
 
 @record
 class UploadsFinished:
-    """One a commit, in order."""
+    """The outcome for each commit of a batch, in order."""
 
     outcomes: Annotated[tuple[FinishOutcome, ...], AtMost(MAX_TOGETHER)]

@@ -256,7 +256,7 @@ class InventoryTaken:
 
 @record
 class CommitChunks:
-    """At most 256 commits; each is judged alone."""
+    """Commit up to 256 chunks.  Each commit succeeds or fails independently."""
 
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_COMMITS)]
 
@@ -300,7 +300,7 @@ class CommitOutcome(enum.IntEnum):
 
 @record
 class CommitOutcomes:
-    """One a commit, in order."""
+    """The outcome for each commit of a CommitChunks, in order."""
 
     outcomes: Annotated[tuple[CommitOutcome, ...], AtMost(MAX_COMMITS)]
 
@@ -394,4 +394,4 @@ class Verified:
 
 @record
 class Done:
-    """Nothing more to say."""
+    """The answer to a request that succeeded and has no result."""

@@ -256,9 +256,12 @@ class FileInfo:
 
 @record
 class GetFile:
-    """Exactly one of name and file_id is given.  ``properties``: they are wanted too.
+    """
+    Look up a file by exactly one of ``name`` and ``file_id``.  ``properties`` asks for its properties too.  With
+    ``when`` an id also finds a file that has lost its name.
 
-    With ``when`` an id also finds a file that has lost its name."""
+    With ``when`` an id also finds a file that has lost its name.
+    """
 
     name: Name | None
     file_id: FileId | None
@@ -328,7 +331,7 @@ class ChunkInfo:
 
     @property
     def fast_hash(self) -> bytes | None:
-        """That of all its bytes, for :class:`dfs.protocol.digests.Comparison`."""
+        """The fast hash of the whole chunk if it has one, for :class:`dfs.protocol.digests.Comparison`."""
         return self.fast_hashes[0] if len(self.fast_hashes) == 1 else None
 
     @property
@@ -445,7 +448,7 @@ class Extent:
 
 @record
 class ExtentPage:
-    """In order and without a gap; the last one ends at the end of the file, or the next page begins there."""
+    """A page of a file's extents, in order and without gaps.  The next page, if any, begins where it ends."""
 
     extents: Annotated[tuple[Extent, ...], AtMost(MAX_PAGE)]
 
@@ -462,7 +465,7 @@ class OpenRange:
 
 @record
 class LocatedExtent:
-    """With those chunks of its content that the range touches.  A plain file is its own only extent."""
+    """An extent, with the chunks of its content that the range touches.  A plain file is its own only extent."""
 
     extent: Extent
     chunks: Annotated[tuple[ChunkInfo, ...], AtMost(MAX_PAGE)]
@@ -470,7 +473,7 @@ class LocatedExtent:
 
 @record
 class RangeOpened:
-    """Of a long range only the beginning is located."""
+    """A file and the locations of a range of it.  For a long range, only the beginning is located."""
 
     info: FileInfo
     extents: Annotated[tuple[LocatedExtent, ...], AtMost(MAX_PAGE)]
@@ -592,8 +595,10 @@ class SurveyPage:
 
 @record
 class DeleteFile:
-    """Exactly one of name and file_id is given; by file_id it ends an upload in progress too.  Refused where the name
-    has another file than ``version``, 0 for any."""
+    """
+    Delete a file.  Exactly one of name and file_id is given; by file_id it ends an upload in progress too.  Refused
+    where the name has another file than ``version``, 0 for any.
+    """
 
     operation: Operation
     name: Name | None

@@ -239,7 +239,10 @@ class ExpiryFilter:
     def of(
         tags: Iterable[tuple[str, str]] = (), larger_than: int | None = None, smaller_than: int | None = None
     ) -> ExpiryFilter | None:
-        """From pairs of key and value in any order.  None if there is no condition.  Raises BadRequest."""
+        """
+        Build a filter from sizes and (key, value) tags in any order.  None if there is no condition.  Raises
+        BadRequest.
+        """
         made = ExpiryFilter(tuple(OwnProperty(*tag) for tag in sorted(tags)), larger_than, smaller_than)
         made.check()
         return None if made == ExpiryFilter() else made
@@ -285,7 +288,7 @@ class ExpiryRule:
     filter: Annotated[ExpiryFilter | None, Since(6)] = None
 
     def check(self) -> None:
-        """Raises BadRequest."""
+        """Raises BadRequest if the filter is invalid, or is combined with aborting uploads."""
         if self.filter is not None:
             self.filter.check()
             if self.uploads_after_ms:

@@ -83,7 +83,7 @@ class ListFormer:
 
 @record
 class FormerFile:
-    """It had the name from its last change until the stamp ``until``, at ``until_ms``."""
+    """A file that had a name from its last change until the stamp ``until``, at ``until_ms``."""
 
     info: FileInfo
     until: U64
@@ -115,7 +115,7 @@ class Snapshot:
 
 @record
 class CreateSnapshot:
-    """Of the moment ``stamp``, which must be exact, or of the present."""
+    """Take a snapshot of a top folder at the exact moment ``stamp``, or now."""
 
     operation: Operation
     folder: Name
@@ -134,7 +134,7 @@ class DropSnapshot:
 
 @record
 class LockSnapshot:
-    """As SetLock."""
+    """Change the lock of a snapshot, as SetLock does for a version."""
 
     operation: Operation
     folder: Name
@@ -161,7 +161,7 @@ class Snapshots:
 
 @record
 class SetVersioning:
-    """It cannot be turned off again, and with locking it cannot be suspended."""
+    """Enable or suspend versioning.  It cannot be turned off again, nor suspended if the folder allows locks."""
 
     operation: Operation
     folder: Name
@@ -182,7 +182,7 @@ class Version:
 
     @property
     def provenance(self) -> Provenance | None:
-        """What it was at another service, if it comes from one."""
+        """The origin of a version that was imported from another service, or None."""
         return self.info.spec.provenance if self.info and self.info.spec else self.marker_provenance
 
 
@@ -200,8 +200,11 @@ class ListVersions:
 
 @record
 class VersionPage:
-    """If there are ``more``, the next page is asked for with ``after`` and ``after_id``.  For a null version that is
-    the stamp by which it is ordered, so the place holds when the version is erased or replaced meanwhile."""
+    """
+    A page of versions.  If there are ``more``, the next page is asked for with ``after`` and ``after_id``.  For a null
+    version that is the stamp by which it is ordered, so the place holds when the version is erased or replaced
+    meanwhile.
+    """
 
     versions: Annotated[tuple[Version, ...], AtMost(MAX_PAGE)]
     folders: Annotated[tuple[Name, ...], AtMost(MAX_PAGE)]

@@ -69,7 +69,7 @@ class Mirror:
 
 @record
 class AddMirror:
-    """It also turns the folder's feed on."""
+    """Add a mirror of a top folder, and turn the folder's feed on."""
 
     operation: Operation
     name: MirrorName
@@ -80,7 +80,7 @@ class AddMirror:
 
 @record
 class RemoveMirror:
-    """Its snapshots end with it."""
+    """Remove a mirror and its snapshots."""
 
     operation: Operation
     name: MirrorName
@@ -131,7 +131,7 @@ class FinishRound:
 
 @record
 class ListMirrors:
-    """Those whose folder the user may list."""
+    """List the mirrors whose folder the user may list."""
 
 
 @record

@@ -20,7 +20,7 @@ PARTS_AT_ONCE = 256  # in one CompleteMultipart
 
 @record
 class BeginMultipart:
-    """``properties`` are those of the file, unless CompleteMultipart brings others."""
+    """Begin a multipart upload.  ``properties`` are those of the file, unless CompleteMultipart brings others."""
 
     operation: Operation
     name: Name

@@ -70,8 +70,10 @@ class NodeChange(enum.IntEnum):
 
 @record
 class ChangeNode:
-    """By name, or by name and number, as in chunk-1/7.  ``duration_ms`` for MAINTENANCE.  ``dry_run``: say what would
-    happen and change nothing."""
+    """
+    Change the state of a chunk server, given by name, or by name and number as in chunk-1/7.  ``duration_ms`` for
+    MAINTENANCE.  ``dry_run``: say what would happen and change nothing.
+    """
 
     name: NodeName
     change: NodeChange

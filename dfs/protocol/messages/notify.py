@@ -59,7 +59,7 @@ class ChangeNotifyTarget:
 
 @record
 class GetNotifications:
-    """With ``test``, the sender is also asked to send a test to every target."""
+    """List the targets of notifications.  With ``test``, the sender is also asked to send a test to every target."""
 
     test: bool
 
@@ -81,7 +81,7 @@ class PollNotifications:
 
 @record
 class PollWithoutLeader:
-    """The same for a gateway that reaches no leader.  Any member answers, from what it has applied."""
+    """A PollNotifications from a gateway that reaches no leader.  Any member answers, from what it has applied."""
 
     poll: PollNotifications
 

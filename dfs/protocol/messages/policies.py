@@ -99,6 +99,6 @@ class GetSchemes:
 
 @record
 class Schemes:
-    """One for each file, None if it is gone."""
+    """The scheme of each requested file, or None for a file that is gone."""
 
     schemes: Annotated[tuple[Scheme | None, ...], AtMost(MAX_SCHEMES)]

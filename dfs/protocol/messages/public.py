@@ -42,7 +42,7 @@ class Public:
     acl: U8 = 0
 
     def rules(self, folder: str) -> tuple[Rule, ...]:
-        """Of both together."""
+        """The rules of the policy and the ACL, merged."""
         return merged((*self.policy.rules, Rule(folder, self.acl)))
 
 

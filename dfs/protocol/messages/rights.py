@@ -17,7 +17,7 @@ ONLY_ADMIN = m.Right(0)  # no rule gives it
 
 
 class Rank(enum.Enum):
-    """Who may ask at all."""
+    """The lowest kind of user that may send a request."""
 
     GUEST = enum.auto()
     USER = enum.auto()
@@ -32,7 +32,10 @@ class Below(NamedTuple):
 
 
 class Chunks(NamedTuple):
-    """Those of a file, or of content that another file shows.  Those of an upload need the right to write instead."""
+    """
+    The chunks of a file, or of content that another file shows, as the subject of a right.  Those of an upload need the
+    right to write instead.
+    """
 
     file_id: int
     shown_by: m.ShownBy | None
@@ -66,13 +69,13 @@ def on_upload(request: Any) -> list[Need]:
 
 
 def to_upload(request: m.CreateUpload) -> list[Need]:
-    """No right allows a backup of the metadata, so only an admin stores one."""
+    """The rights that an upload needs.  No right allows a backup of the metadata, so only an admin stores one."""
     is_backup = request.part is not None and not request.part.owner
     return [(ONLY_ADMIN, request.name) if is_backup else to_write(request.name, request.spec)]
 
 
 def to_write(name: str, spec: FileSpec | None) -> Need:
-    """Only an admin sets the time of a file."""
+    """The right that writing a file needs.  Only an admin sets the time of a file."""
     return ONLY_ADMIN if spec is not None and spec.provenance else WRITE, name
 
 
@@ -81,12 +84,12 @@ def to_upload_all(request: m.CreateUploads | m.ReserveUploads) -> list[Need]:
 
 
 def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
-    """It needs READ too: otherwise a user could move a file to where they may read it."""
+    """The rights that a move needs.  Without READ a user could move a file to where they may read it."""
     return [(READ, source), (DELETE, source), (WRITE, target), *([(DELETE, target)] if replace else [])]
 
 
 def to_publish(request: m.SetPublic) -> list[Need]:
-    """Beside MANAGE it needs each right that it gives, so nobody gains a right by making it public."""
+    """The rights that making names public needs: MANAGE and each right given, so nobody gains a right that way."""
     rules = m.Public(request.policy or m.PublicPolicy(), request.acl or 0).rules(request.folder)
     given = [(right, rule.prefix) for rule in rules for right in m.Right if right & rule.rights]
     return [(m.Right.MANAGE, request.folder), *given]
@@ -98,12 +101,12 @@ def past_lock(right: m.Right, name: str, weakens: bool) -> list[Need]:
 
 
 def needs(of_request: Callable[[Any], Iterable[Need]]) -> Rights:
-    """For a request that the audit log treats as a read."""
+    """The Rights of a request that the audit log treats as a read."""
     return Rights(of_request)
 
 
 def changes(of_request: Callable[[Any], Iterable[Need]]) -> Rights:
-    """For a request that changes something."""
+    """The Rights of a request that changes something."""
     return Rights(of_request, changes=True)
 
 

@@ -124,7 +124,7 @@ class SpaceUse:
 
 @record
 class CheckRoom:
-    """Before a long upload.  The leader answers with Done, or fails with FileTooLarge or ClusterFull."""
+    """Ask whether a long upload will fit.  The leader answers with Done, or fails with FileTooLarge or ClusterFull."""
 
     name: Name
     length: U64
@@ -139,7 +139,7 @@ class EndIdleUploads:
 
 @record
 class UploadsEnded:
-    """If there are ``more``, ask again."""
+    """How many unfinished uploads were aborted, and their bytes.  If there are ``more``, ask again."""
 
     count: U32
     bytes: U64

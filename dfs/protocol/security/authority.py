@@ -79,7 +79,10 @@ def _with_mac(ring: Ring, gateway: str, pem: bytes) -> bytes:
 
 
 def issued_at(ring: Ring, gateway: str, issued: bytes) -> datetime | None:
-    """None unless :func:`issue` gave these bytes to this gateway, with the authority that signs now."""
+    """
+    When a gateway's certificate was issued.  None unless :func:`issue` gave these bytes to this gateway, with the
+    authority that signs now.
+    """
     pem = issued.partition(b"\n")[2]
     if not hmac.compare_digest(issued, _with_mac(ring, gateway, pem)):
         return None

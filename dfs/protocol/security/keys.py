@@ -86,7 +86,8 @@ def write_key_file(disk: IDisk, path: str, key: bytes) -> None:
 
 
 def replace_file(disk: IDisk, path: str, content: bytes, prepare: Callable[[str], None] = lambda new: None) -> None:
-    """The same for a file that may exist: after a crash it has the old content or the new.
+    """
+    Replace a key file atomically: after a crash it has the old content or the new.
 
     :param prepare: is given the path of the new file before that takes the name.
     """
@@ -231,12 +232,15 @@ class KeyRing:
         return False
 
     def credential(self, claim: Claim) -> Credential:
-        """Of a node or a ticket, under the current key."""
+        """The credential for the claim of a node or a ticket, under the current key."""
         claim = evolve(claim, cluster_key=self.current)
         return Credential(claim, self.secret_of(claim))
 
     def secret_of(self, claim: Claim) -> bytes:
-        """Of a node or a ticket: it fits just this claim.  Raises Forbidden; Unavailable for a key still to come."""
+        """
+        Derive the secret that proves exactly this claim of a node or a ticket.  Raises Forbidden; Unavailable for a key
+        still to come.
+        """
         key = self.derive(b"dfs node 1" if claim.kind is ClaimKind.NODE else b"dfs ticket 1").get(claim.cluster_key)
         if claim.cluster_key > self.ring.newest:
             raise NotReady(f"this server does not have cluster key {claim.cluster_key} yet")
@@ -264,8 +268,10 @@ class KeyRing:
         evidence: int = 0,
         spread: Spread = NOWHERE,
     ) -> Grant:
-        """Leave for one operation on one generation of a chunk until ``expires_ms`` of cluster time; to write it, to
-        just this ``spread``."""
+        """
+        Sign a grant for one operation on one generation of a chunk, until ``expires_ms`` of cluster time.  A grant to
+        write is valid only for this ``spread``.
+        """
         unsigned = Grant(kind, file_id, index, generation, expires_ms, evidence, _NO_MAC)
         mac = self._sign(_GRANTS, _grant_text(unsigned, spread))
         return Grant(kind, file_id, index, generation, expires_ms, evidence, mac)
@@ -300,7 +306,7 @@ class KeyRing:
             raise Forbidden("the receipt was not signed by this cluster, or is for another shard")
 
     def sign_removal(self, removal: Removal) -> Removal:
-        """The same with its MAC."""
+        """A copy of the removal order with its MAC filled in."""
         return evolve(removal, mac=self._sign(_REMOVALS, _removal_text(removal)))
 
     def check_removal(self, removal: Removal, file_id: FileId, index: int, generation: Generation, now_ms: int) -> None:

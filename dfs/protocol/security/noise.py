@@ -40,7 +40,10 @@ class NotAuthentic(Exception):
 
 
 class CipherState:
-    """One direction (section 5.1).  Every message takes its nonce from ``_nonces``, which gives none twice."""
+    """
+    The Noise cipher for one direction of a connection (section 5.1).  Every message takes its nonce from ``_nonces``,
+    which gives none twice.
+    """
 
     def __init__(self, key: bytes) -> None:
         self._begin(key, 0)
@@ -60,7 +63,7 @@ class CipherState:
         return self._aead.encrypt(nonce, plaintext, associated)
 
     def decrypt(self, message: bytes, associated: bytes = b"") -> bytes:
-        """Raises NotAuthentic; the state is of no use after that."""
+        """Decrypt and authenticate a message.  Raises NotAuthentic; the state is of no use after that."""
         nonce = next(self._nonces, None) or self._rekey()
         try:
             return self._aead.decrypt(nonce, message, associated)
@@ -90,7 +93,9 @@ class CipherState:
 
 
 class HandshakeState:
-    """One side (sections 5.2, 5.3 and 9).  The initiator writes and then reads, the responder reads and then writes.
+    """
+    One side of a Noise handshake (sections 5.2, 5.3 and 9).  The initiator writes and then reads, the responder reads
+    and then writes.
 
     :param ephemeral: DH_LENGTH unguessable bytes, never used again.
     """
@@ -105,7 +110,7 @@ class HandshakeState:
         self._mix_hash(mixed)
 
     def write_message(self, payload: bytes = b"") -> bytes:
-        """Raises NotAuthentic."""
+        """Build this side's handshake message.  Raises NotAuthentic."""
         public = self._ephemeral.public_key().public_bytes_raw()
         self._mix_ephemeral(public, is_second=not self._initiator)
         ciphertext = CipherState(self._key).encrypt(payload, self.hash)
@@ -121,7 +126,7 @@ class HandshakeState:
         return payload
 
     def split(self) -> tuple[CipherState, CipherState]:
-        """For sending and for receiving.  Call it once, after both messages, and drop this object."""
+        """The ciphers for sending and for receiving.  Call it once, after both messages, and drop this object."""
         first, second = map(CipherState, self._hkdf(b"", 2))
         return (first, second) if self._initiator else (second, first)
 

@@ -46,7 +46,7 @@ class Ring:
 
     @classmethod
     def decode(cls, data: bytes) -> Ring:
-        """Raises Forbidden."""
+        """Parse an encoded key ring, or a single bare key.  Raises Forbidden."""
         if len(data) == KEY_LENGTH:
             return cls(cluster_id_of(data), 0, 0, (ClusterKey(0, data),))
         try:
@@ -73,7 +73,7 @@ class Ring:
         return self.keys[-1].number
 
     def added(self, secret: bytes) -> Ring:
-        """Raises BadRequest."""
+        """A copy of the ring with one more key.  Raises BadRequest if it is full."""
         if len(self.keys) >= MAX_KEYS:
             raise BadRequest(f"the cluster already holds {MAX_KEYS} keys", hint="run `dfs key retire` first")
         return evolve(self, steps=self.steps + 1, keys=(*self.keys, ClusterKey(self.newest + 1, secret)))

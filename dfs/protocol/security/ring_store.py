@@ -62,7 +62,10 @@ class RingStore:
         self._writing = Lock()
 
     def load(self) -> None:
-        """At the start; blocks.  A node whose stored ring is lost asks the others, while its key is valid."""
+        """
+        Load the stored ring at start-up.  Blocks.  A node whose stored ring is lost asks the others, while its key is
+        valid.
+        """
         try:
             ring = self._read() if self._disk.exists(self._path) else self.keys.ring
         except (DiskError, Malformed) as error:
