@@ -136,7 +136,7 @@ def take_tables(disk: IDisk, folder: str, draft: str) -> None:
 
 
 def remove_aside(disk: IDisk, folder: str) -> None:
-    """Raises DiskError."""
+    """Delete the damaged tables that were set aside, if there are any.  Raises DiskError."""
     if disk.exists(f"{folder}/{ASIDE}"):
         disk.remove_tree(f"{folder}/{ASIDE}")
 

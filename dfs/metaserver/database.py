@@ -139,7 +139,7 @@ class Database:
             raise self._stopped() from error
 
     def _stopped(self) -> raft.Stopped:
-        """While a StoreError is handled: end the server, which logs why."""
+        """Stop the server because of the StoreError being handled.  Returns the error to raise to the caller."""
         self._failed(Failure())
         return raft.Stopped("the tables cannot be read")
 

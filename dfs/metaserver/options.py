@@ -53,7 +53,7 @@ class Times:
 
 
 class Options(DaemonOptions):
-    """After parsing, ``self["meta_config"]`` is the MetaConfig."""
+    """The command-line options of a metadata server.  After parsing, ``self["meta_config"]`` is the MetaConfig."""
 
     program = "dfs-meta"
     synopsis = "[options]"
@@ -84,7 +84,7 @@ class Options(DaemonOptions):
         self["meta_config"] = config
 
     def meta_config(self, settings: Settings, disk: IDisk) -> MetaConfig:
-        """Raises SettingError with a sentence."""
+        """Build the MetaConfig from the options and settings.  Raises SettingError."""
         data, node, peers_text, key_file = self.required("data", "node-id", "peers", "key-file")
         join = bool(self["join"])
         peers = parse_peers(peers_text, founding=not join)

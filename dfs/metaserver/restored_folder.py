@@ -102,7 +102,7 @@ class RestoredFolder:
         self._machine = MetadataMachine(open_tables(disk, f"{path}/tables", engine), cluster_id)
 
     def receive(self) -> ISnapshotSink:
-        """For the snapshot stream of a backup.  Its commit compares the records with the state hash."""
+        """A sink for the snapshot stream of a backup.  Its commit compares the records with the state hash."""
         return self._machine.receive_snapshot()
 
     @property

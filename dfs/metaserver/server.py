@@ -282,7 +282,7 @@ class MetaServer(Service):
                 await self._lane.stop()
 
     def _release(self) -> None:
-        """On the lane: what Raft did not close, and the lock last."""
+        """Close the state machine, then release the folder's lock.  Runs on the lane."""
         try:
             if self._machine is not None:
                 self._machine.close()
@@ -318,7 +318,7 @@ class MetaServer(Service):
         self._fatal(Failure(Removed(f"it was removed from the cluster by `dfs meta remove --name {self.config.node}`")))
 
     def _foreign(self, sentence: str) -> None:
-        """This folder is not the member that the others know."""
+        """Stop the server, because the other members know it by a different folder."""
         self._fatal(Failure(OtherFolder(f"{sentence} than {self.config.folder}")))
 
     def _probed(self, condition: Condition) -> None:
@@ -328,8 +328,10 @@ class MetaServer(Service):
             self._disk_unsound(condition)
 
     def _disk_unsound(self, condition: Condition) -> None:
-        """Without its folder a member would acknowledge entries that no later start finds, so it stops.  A leader whose
-        disk fails or hangs lets another member lead."""
+        """
+        React to a bad disk.  Without its folder a member would acknowledge entries that no later start finds, so it
+        stops.  A leader whose disk fails or hangs lets another member lead.
+        """
         if self.stopped:
             return
         if condition.is_gone:

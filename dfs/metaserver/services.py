@@ -51,5 +51,5 @@ class Services:
         return now
 
     def wall_ms(self) -> int:
-        """For display only."""
+        """The wall time in milliseconds."""
         return int(self.runtime.wall_time() * 1000)

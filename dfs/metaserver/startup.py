@@ -71,7 +71,7 @@ def is_foreseen(failure: Failure) -> bool:
 
 
 def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "stops") -> str:
-    """For the log, standard error and whoever reads them."""
+    """The message that explains a fatal error, for the log and standard error."""
     error = failure.value
     reason = (str(error) or type(error).__name__).rstrip(".")
     if isinstance(error, Locked):
@@ -113,7 +113,10 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
 
 
 def _check_foreign(disk: IDisk, folder: str) -> None:
-    """A chunk server's folder, or somebody's home, is no place for a new member.  Raises SettingError, DiskError."""
+    """
+    Refuse a folder with foreign files, such as a chunk server's folder or a home directory.  Raises SettingError,
+    DiskError.
+    """
     names = set(disk.list_folder(folder)) - {"LOCK"} if disk.exists(folder) else set()
     if names and not names & {"raft", "tables"}:
         raise SettingError(

@@ -46,4 +46,4 @@ def build(options: Options, runtime: Runtime, end: Callable[[str], None], files:
 
 
 def _told(failure: object) -> None:
-    """Why it did not start is in the log, and the process is ending."""
+    """Ignore a failed start: it is already logged, and the process is exiting."""

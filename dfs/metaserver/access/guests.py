@@ -20,7 +20,7 @@ class GuestList:
             del self._seen[next(iter(self._seen))]
 
     def merged(self, others: Iterable[Guest], now: float) -> tuple[Guest, ...]:
-        """Ours and those of other members: each machine once, the latest first."""
+        """Merge this member's guests with those of others: one entry for each machine, latest first."""
         ours = [Guest(host, count, last, int((now - at) * 1000)) for host, (count, last, at) in self._seen.items()]
         found: dict[str, Guest] = {}
         for guest in sorted([*ours, *others], key=lambda guest: guest.ago_ms):

@@ -47,14 +47,14 @@ def _name(need: Need) -> str:
 
 
 def beyond(user: User, needs: Iterable[Need]) -> list[Need]:
-    """Those that the user's own rules do not cover wholly."""
+    """The needs that the user's own rights do not fully cover."""
     if user.allowed:  # the action PUT, unlike the right, does not show a file's size
         return [need for need in needs if not user.may(_NARROWED.get(need[0], need[0]), _name(need))]
     return [need for need in needs if not user.may(need[0], _name(need))]
 
 
 def granted(store: IKeyValueStore, needs: list[Need]) -> dict[Need, Rule]:
-    """Those of the needs that are public, each with a rule that says so."""
+    """The needs that public access satisfies, each with the rule that does."""
     records = {folder: FOLDERS.get(store, folder) for folder in {top_folder(_name(need)) for need in needs}}
     rules = {folder: record.settings.public.rules(folder) for folder, record in records.items() if record}
     found: dict[Need, Rule] = {}

@@ -40,7 +40,7 @@ LEASE_MS = 60_000  # a lease says that a writer is alive
 
 @frozen
 class NodeRegistered:
-    """``returned``: it was dead.  ``joined``: it was never seen before."""
+    """The result of registering a chunk server.  ``returned``: it was dead.  ``joined``: it was never seen before."""
 
     node: U32
     joined: bool
@@ -63,7 +63,7 @@ class Changed:
 
 @frozen
 class Retired:
-    """Which of the retirements were taken (by place), and the log index that did it."""
+    """The positions of the accepted retirements, and the index of the log entry that applied them."""
 
     index: U64
     taken: Annotated[tuple[U16, ...], AtMost(256)]
@@ -78,7 +78,7 @@ class Collected:
 
 @frozen
 class RangeReserved:
-    """Its ids are the odd ones above ``first``; the lowest has ``generation``."""
+    """A reserved range of file ids: the odd ones above ``first``.  The lowest has ``generation``."""
 
     first: U64
     generation: U64
@@ -143,7 +143,7 @@ def encode_answer(answer: object) -> bytes:
 
 
 def _cut(sentence: str) -> str:
-    """At most 4,096 bytes of UTF-8 (a name of 4,096 bytes may be quoted in it)."""
+    """Truncate a message to 4,096 bytes of UTF-8.  It may quote a name that is itself that long."""
     return sentence.encode()[:4096].decode(errors="ignore")
 
 

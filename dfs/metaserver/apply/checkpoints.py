@@ -73,7 +73,7 @@ class Difference:
     others: tuple[str, ...]
 
     def sentence(self) -> str:
-        """For the operator."""
+        """Describe the difference, and what the operator should do."""
         if not self.others:
             return (
                 f"the tables of {' and '.join(self.odd)} differ at entry {self.index}, and no majority tells which are "

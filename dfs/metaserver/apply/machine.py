@@ -131,7 +131,10 @@ class MetadataMachine:
         return updated(self._head.hash, {key: None}, {key: schema.HEAD.codec.encode(self._head)})
 
     def latest_hashes(self, limit: int) -> dict[int, bytes]:
-        """By index: those of the last checkpoints and the present one, since an idle cluster reaches no checkpoint."""
+        """
+        The state hashes of the last checkpoints, by log index.  The current hash is included, since an idle cluster
+        reaches no checkpoint.
+        """
         return self.checkpoints.latest(limit - 1) | {self._head.index: self.state_hash()}
 
     def apply(self, entries: Sequence[Command]) -> list[bytes]:
@@ -249,8 +252,10 @@ class MetadataMachine:
         return self._source
 
     def open_backup(self) -> Source:
-        """The same stream for a backup.  The store has one view at a time, and a member that catches up comes first: so
-        this raises Busy, and the stream may be closed before its end."""
+        """
+        Open a snapshot stream for a backup.  The store has one view at a time, and a member that catches up comes
+        first: so this raises Busy, and the stream may be closed before its end.
+        """
         if self._source is not None and self._source.is_open:
             raise Busy("the leader is sending its tables to another metadata server")
         self._close_backup()
@@ -276,8 +281,10 @@ class MetadataMachine:
         return self._conversion is not None
 
     def convert_next(self) -> bool:
-        """One slice of the conversion of provisional tables.  Returns whether another can follow at once: it does not
-        begin while a snapshot is received, and does not end while one is read.  Raises NotConverted."""
+        """
+        Convert the next slice of provisional tables.  Returns whether another can follow at once: it does not begin
+        while a snapshot is received, and does not end while one is read.  Raises NotConverted.
+        """
         if not self.is_provisional or (self._sink is not None and self._sink.is_open):
             return False
         conversion, self._conversion = self._conversion, None  # and so it stays if this fails

@@ -136,7 +136,7 @@ async def _find(leader: Leader) -> bool:
 
 
 async def _review(leader: Leader) -> bool:
-    """Returns whether to go on at once."""
+    """Run one step of the review of files.  Returns whether the next step should follow at once."""
     state, services = leader.conversions, leader.services
     if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
         return False
@@ -285,7 +285,7 @@ def _too_few(goal: Policy) -> str:
 
 
 class Conversion:
-    """Takes one chunk to its goal.  Raises Blocked, DFSError, RaftError."""
+    """Converts one chunk to its target scheme.  Raises Blocked, DFSError, RaftError."""
 
     def __init__(self, leader: Leader, key: Key) -> None:
         self._leader, self._key, self._database = leader, key, leader.services.database
@@ -389,7 +389,10 @@ class Conversion:
         self._leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, "recovered from pieces of another scheme")
 
     async def _discard(self, chunk: Pieces, scheme: Scheme, why: str) -> None:
-        """Each shard is as it was written, but together they are wrong.  New ones are removed, and made again later."""
+        """
+        Handle shards that are intact one by one, but together fail their proof.  New shards are removed, to be made
+        again later.
+        """
         _log.error("the shards of chunk {key} failed their proof: {why}", key=self._key, why=why)
         if scheme != chunk.scheme:
             await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))

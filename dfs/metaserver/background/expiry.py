@@ -32,7 +32,7 @@ PAGE_PAUSE = 0.02  # seconds in which the tables serve others; as long as a step
 
 
 async def expire_files(leader: Leader) -> bool:
-    """One step of each thing that is due."""
+    """Run one step of each expiry task that is due."""
     services, agenda = leader.services, await leader.expiry.look()
     if agenda.due_ms is None or agenda.due_ms > leader.now_ms():
         return False
@@ -82,7 +82,10 @@ async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[Version
 
 
 async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord, keeps_times: bool) -> None:
-    """At its multipart uploads.  During an upgrade, while no due times are kept, also at all its names."""
+    """
+    Apply a folder's expiry rules to its multipart uploads.  During an upgrade, while no due times are kept, also at all
+    its names.
+    """
     services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
     prefix, after = None if keeps_times else expiry.common_prefix(record.expiry), ""
     while prefix is not None and (names := await database.look(expiry.names_after, prefix, after)):

@@ -47,7 +47,7 @@ async def copy_files(leader: Leader) -> bool:
 
 
 async def continue_renames(leader: Leader) -> bool:
-    """One step of each, whether its client still waits or not."""
+    """Advance each running folder rename by a step, whether or not its client still waits."""
     running = await leader.services.database.look(folders.running_renames)
     for number in running:
         await leader.services.database.propose(ContinueRename(number), Done)

@@ -69,8 +69,10 @@ async def close_ranges(leader: Leader) -> bool:
 
 
 async def purge_trash(leader: Leader) -> bool:
-    """Deleted files wait for their readers, and for whoever wants them back, until their time is over.  Lists of
-    extents that no file shows any more are taken apart."""
+    """
+    Purge the deleted files whose time in the trash is over.  Lists of extents that no file shows any more are taken
+    apart.
+    """
     services = leader.services
     head = await leader.head.look()
     if head is None or not leader.active:

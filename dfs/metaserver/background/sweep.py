@@ -37,12 +37,12 @@ async def round(leader: Leader) -> bool:
 
 
 def _knows_room(views: tuple[NodeView, ...]) -> bool:
-    """Until a new leader has heard each node that is not silent, it cannot tell where a chunk would lie better."""
+    """Whether every live node has reported its space.  Until then a new leader cannot judge placements."""
     return all(view.total for view in views if view.state is NodeState.ALIVE)
 
 
 def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
-    """With the place that it has reached, now and then, and when it has come to the end."""
+    """The walk's record with its position updated, which happens every KEEP_EVERY seconds and at its end."""
     sweeps, now = leader.copies.sweeps, leader.services.seconds()
     is_over = SWEEP not in sweeps.after and not leader.copies.is_busy()
     if walk.stage is Stage.RESTING or not (is_over or now >= sweeps.kept_at + KEEP_EVERY):

@@ -48,7 +48,10 @@ async def round(leader: Leader) -> bool:
 
 
 async def _load_nodes(leader: Leader) -> None:
-    """Each node gets a full time-out from now.  A node that was removed meanwhile is forgotten."""
+    """
+    Load the chunk servers from the tables.  Each node gets a full time-out from now.  A node that was removed meanwhile
+    is forgotten.
+    """
     after, gone = 0, set(leader.services.roster.numbers())
     while page := await leader.services.database.look(_nodes_page, after):
         for number, record, life in page:
@@ -60,7 +63,7 @@ async def _load_nodes(leader: Leader) -> None:
 
 
 async def _load_uploads(leader: Leader) -> None:
-    """Each upload that was not known gets a full lease from now."""
+    """Load the open uploads from the tables.  Each upload that was not known gets a full lease from now."""
     after = 0
     while page := await leader.services.database.look(queries.uploads_page, after):
         for file_id, upload in page:

@@ -50,7 +50,10 @@ async def round(leader: Leader) -> bool:
 
 
 async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
-    """Returns whether there is another.  The place moves only once all that was found is in the tables."""
+    """
+    Process one page of a walk, and return whether another follows.  The place moves only once all that was found is in
+    the tables.
+    """
     database = leader.services.database
     traced, walk.traced = walk.traced, {}  # after a failure the page is read again, with all its rows
     if walk.stage is Stage.TRACING:

@@ -20,7 +20,7 @@ async def round(leader: Leader) -> bool:
 
 
 def _singles(leader: Leader) -> dict[str, str]:
-    """One more loss would take data, and nothing is under way against it."""
+    """The alarm for chunks that have a single copy and no server for another, once repair is idle."""
     debt, work = leader.copies.debt(), leader.copies.work()
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}

@@ -51,7 +51,8 @@ class Alarms:
     def replace(
         self, kind: ProblemKind, sentences: Mapping[str, str], folders: Mapping[str, str] | None = None
     ) -> None:
-        """These are all alarms of the kind now, by subject: the others of it end.
+        """
+        Replace all alarms of a kind with ``sentences``, which are keyed by subject.
 
         :param folders: by subject, the top folder that an alarm is about.  Only those who may see it get the alarm.
         """

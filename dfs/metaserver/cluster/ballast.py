@@ -53,7 +53,7 @@ def held(disk: IDisk, folder: str) -> int:
 
 
 def resize(disk: IDisk, folder: str, length: int) -> None:
-    """If the disk has no room for it, the ballast stays shorter.  Raises DiskError."""
+    """Resize the ballast file.  If the disk has no room for it, the ballast stays shorter.  Raises DiskError."""
     with suppress(DiskFull), closing(disk.open(f"{folder}/{NAME}", create=True)) as file:
         if length < held(disk, folder):
             release(file, 0)

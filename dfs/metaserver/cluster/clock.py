@@ -31,7 +31,7 @@ ASK_AGAIN = 30.0
 
 
 class ClusterClock:
-    """One member's count.  Pure: ``now`` is always monotonic seconds."""
+    """One member's estimate of cluster time.  Pure: ``now`` is always monotonic seconds."""
 
     def __init__(self, now: float) -> None:
         self._base_ms, self._since, self._runs = 0.0, now, False
@@ -39,7 +39,7 @@ class ClusterClock:
         self._applied_ms = 0
 
     def now_ms(self, now: float) -> int:
-        """At least 1: a session that is born at 0 would count as forgotten."""
+        """The cluster time.  It is at least 1, because a session created at 0 would count as expired."""
         return max(1, int(self._exact_ms(now)))
 
     def _exact_ms(self, now: float) -> float:
@@ -67,7 +67,9 @@ class ClusterClock:
         self._applied_ms = time_ms
 
     def lead(self, term: int, now: float) -> None:
-        """This member leads now.  Its first command changes the tables' time, by which the others notice it."""
+        """
+        Start the clock on becoming leader.  Its first command changes the tables' time, by which the others notice it.
+        """
         self.told(max(self.now_ms(now), self._applied_ms + 1), term, now)
         self._runs = True
 
@@ -102,11 +104,11 @@ class Timekeeper:
         return self._clock.now_ms(now)
 
     def unrecorded_ms(self) -> int:
-        """By how much the tables lag."""
+        """How far the time in the tables lags behind cluster time."""
         return self.now_ms() - self._machine.time[0]
 
     def lead(self, term: int) -> None:
-        """This member leads, and has applied all entries of former leaders."""
+        """Start the clock, once this member leads and has applied all entries of former leaders."""
         self.now_ms()
         self._clock.lead(term, self._seconds())
 

@@ -154,7 +154,8 @@ def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
 
 
 class ClusterDiskSpace:
-    """For one leadership: whether a majority of the metadata servers has space.
+    """
+    The leader's view of whether a majority of the metadata servers has disk space.
 
     :ivar short: the members that are short, if the others that answer are no majority.
     :ivar disks: what each of the other members last said about its disk.
@@ -172,7 +173,7 @@ class ClusterDiskSpace:
         self._rounds, self._is_any_short = 0, False
 
     def tend(self) -> None:
-        """Once in each interval."""
+        """Poll the members if needed, and refuse changes if space is exhausted.  Called once in each interval."""
         self._rounds += 1
         if self._rounds % CALM_ROUNDS == 1 or self._is_any_short or self._own.is_short:
             self._ask_all()
@@ -181,7 +182,7 @@ class ClusterDiskSpace:
                 self._refuse_changes()
 
     def _ask_all(self) -> None:
-        """Each by itself, so that a dead member does not delay the answers of the others."""
+        """Ask each member separately, so that a dead one does not delay the others' answers."""
         for member in sorted(self._members.keys() - self._asking - {self._own.node}):
             self._asking.add(member)
             _ = Deferred.fromCoroutine(self._ask(member))
@@ -197,7 +198,7 @@ class ClusterDiskSpace:
         self._count()
 
     def _count(self) -> None:
-        """Only voters count."""
+        """Work out which voters are short of space."""
         self._voters = self._own.voters
         self._answers = {member: found for member, found in self._answers.items() if member in self._voters}
         short = [member for member, found in self._answers.items() if found and found.is_short]
@@ -205,12 +206,18 @@ class ClusterDiskSpace:
         self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
 
     def is_exhausted(self) -> bool:
-        """If the others are short too, they write as much as this one."""
+        """
+        Whether space has run out for a majority.  This member stands for others that are short, since all write as
+        much.
+        """
         exhausted = sum(found.is_exhausted for found in self._answers.values() if found)
         return bool(self.short) and (self._own.is_exhausted or self._leaves_no_majority(exhausted))
 
     def check(self, command: commands.Command) -> None:
-        """Before it is proposed.  Raises Unavailable, and not a final error: an earlier try may have taken effect."""
+        """
+        Check that there is space for a command before it is proposed.  Raises Unavailable, and not a final error: an
+        earlier try may have taken effect.
+        """
         if self.short and self.is_exhausted():
             self._refuse_changes()
         elif self.short and not self.is_read_only:

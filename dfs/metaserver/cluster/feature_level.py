@@ -56,7 +56,7 @@ class FeatureLevel:
         return self.has(LEVEL) or self.has(level_needed(command, RELEASED))
 
     async def check(self, command: Command) -> None:
-        """Before it is proposed.  Raises UnknownRequest."""
+        """Check that the cluster's feature level allows a command before it is proposed.  Raises UnknownRequest."""
         if not self.has(LEVEL):
             await self.require(level_needed(command, RELEASED))
 

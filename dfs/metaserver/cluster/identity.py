@@ -53,7 +53,7 @@ class MemberIdentities:
 
     @property
     def founding(self) -> bytes:
-        """Of the cluster, b"" while it is not known."""
+        """The cluster's founding id, or b"" while it is unknown."""
         return self._pinned.get(FOUNDING, b"")
 
     def has(self, name: str) -> bool:
@@ -68,7 +68,7 @@ class MemberIdentities:
             self._learnt(self.founding)
 
     def founded(self, founding: bytes) -> bool:
-        """This server's own log says so (b"": it does not know); False where the tables name another one."""
+        """Note the founding id in this server's log (b"" if unknown).  Returns False if the tables name another."""
         if founding and not self.founding:
             self._seen[FOUNDING] = founding
             return True
@@ -82,8 +82,10 @@ class MemberIdentities:
         return pinned is None or pinned == incarnation
 
     async def pin(self, database: Database) -> bool:
-        """Record those that were seen; the leader does it.  Raises DFSError where one could not be recorded; the others
-        are."""
+        """
+        As the leader, record the incarnations of the members seen so far.  Raises DFSError where one could not be
+        recorded; the others are.
+        """
         failed: DFSError | None = None
         for member, incarnation in list(self._seen.items()):
             try:

@@ -59,12 +59,12 @@ class OwnDisk:
 
     @property
     def info(self) -> DiskInfo | None:
-        """For status; None while the server starts."""
+        """The disk's entry in the status, or None while the server starts."""
         return None if self._watch is None else disk_info(self._watch.probe, self._watch.condition)
 
     @property
     def was_just_probed(self) -> bool:
-        """Then the disk is awake."""
+        """Whether the disk was probed so recently that it is still awake."""
         return bool(self._runtime.reactor.seconds() - self._probed_at < AWAKE)
 
     def _found(self, condition: Condition) -> None:

@@ -180,7 +180,9 @@ class OwnTables:
             await rested
 
     def _slice(self, limit: int, saves: bool, now: int) -> bool:
-        """On the thread of the tables.  A sync saves the position."""
+        """
+        Scrub one slice on the tables' thread, and return whether the scrub is complete.  A sync saves the position.
+        """
         machine = self._machine
         if is_complete := machine.scrub_next(limit):
             machine.scrub.ended = now

@@ -36,7 +36,7 @@ class Peers:
         self._connections: ControlConnections | None = None
 
     def start(self, identity: Identity) -> None:
-        """From now on others can be asked."""
+        """Enable requests to the other members, under this identity."""
         self._connections = ControlConnections(self._runtime, identity, None)
 
     def introduce(self, identity: Identity) -> None:
@@ -50,7 +50,7 @@ class Peers:
         return connections.stop() if connections is not None else None
 
     async def ask(self, member: str, request: object, answer: type[Answer]) -> Answer:
-        """Its answer.  Raises DFSError."""
+        """Send a request to a member, and return its answer.  Raises DFSError."""
         connections = self._connections  # stop() may come while this waits
         if connections is None or member not in self._addresses:
             raise Unavailable(f"{member} cannot be reached now")

@@ -125,7 +125,7 @@ class RaftTransport:
                 self._link(Purpose.RAFT, name)
 
     def message_received(self, connection: IConnection, payload: bytes) -> None:
-        """A one-way message came.  Raises Forbidden where its sender is none whose messages count."""
+        """Pass a received message to Raft.  Raises Forbidden unless its sender is a trusted metadata server."""
         peer = connection.peer
         if not peer.trusted or peer.role is not Role.META or peer.name == self._node:
             raise Forbidden(f"{self._node} does not accept Raft messages from {peer.name}")
@@ -136,7 +136,7 @@ class RaftTransport:
             self._raft.receive(peer.name, payload)
 
     def disconnected(self, connection: IConnection) -> None:
-        """It ended."""
+        """Forget an incoming connection that has ended."""
         if self._guests.get(connection.peer.name) is connection:
             del self._guests[connection.peer.name]
 
@@ -186,7 +186,7 @@ class RaftTransport:
             connection.close()
 
     def _refused(self, member: str, error: DFSError) -> None:
-        """Whoever refuses us after Hello has nothing against our key or version: it is our folder."""
+        """Handle a member's refusal.  After a successful Hello the cause must be our folder, not our key or version."""
         if member in self._met and isinstance(error, Forbidden):
             self._foreign(error.message)
 

@@ -35,5 +35,5 @@ class StateCheck:
         return False
 
     def _own(self, _store: IKeyValueStore) -> dict[int, bytes]:
-        """On the thread of the tables."""
+        """This member's latest state hashes.  Runs on the tables' thread."""
         return self._machine.latest_hashes(KEPT)

@@ -109,7 +109,10 @@ class StoreGrowth:
         return not self._rest
 
     def _step(self) -> bool:
-        """On the lane.  The copy must not take the space with which files can still be deleted."""
+        """
+        Convert the next slice of the tables, on the lane.  The copy must not take the space with which files can still
+        be deleted.
+        """
         if self._space.is_short:
             self._machine.abandon_conversion()
             raise NotConverted("its disk is full")

@@ -103,7 +103,7 @@ class Backlog:
         return urgent is not None and urgent <= 1
 
     def drop(self, key: Key) -> bool:
-        """Remove it; whether it was here."""
+        """Remove a chunk.  Returns whether it was in the backlog."""
         entry = self._entries.pop(key, None)
         if entry is None:
             return False
@@ -117,12 +117,12 @@ class Backlog:
         return True
 
     def stuck(self, idle: Collection[int], upto: int, most: int) -> list[BacklogEntry]:
-        """Of the first ``most`` chunks up to that urgency those that no idle node has."""
+        """The chunks that no idle node holds, among the first ``most`` up to the urgency ``upto``."""
         keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), most)
         return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].holders)]
 
     def postpone(self, key: Key) -> None:
-        """It cannot be copied now: the others of its urgency are tried first."""
+        """Move a chunk that cannot be copied now behind the others of its urgency."""
         entry = self._entries.get(key)
         if entry is not None:
             for _, queues in self._queues(entry):

@@ -40,7 +40,7 @@ class Fill:
 
 
 def fills(loads: Iterable[Load]) -> list[Fill]:
-    """Of the nodes whose size is known."""
+    """How full each node of known size is, and how far it is from its fair share."""
     known = [load for load in loads if load.total > 0]
     total, held = sum(load.total for load in known), sum(load.bytes for load in known)
     found = []

@@ -28,7 +28,7 @@ class _Link:
 
 
 class BrokenLinks:
-    """By node numbers, source and target."""
+    """The links between chunk servers on which copies fail, by source and target number."""
 
     def __init__(self) -> None:
         self._links: dict[int, dict[int, _Link]] = {}
@@ -61,8 +61,7 @@ class BrokenLinks:
                 del self._links[source]
 
     def forget(self, node: int) -> None:
-        """It is dead or removed, so it is no news that nobody reaches it; or it was restarted and may be reached
-        again."""
+        """Forget the broken links of a node that has died, was removed or has restarted."""
         for source, target in self._pairs():
             if node in (source, target):
                 self.succeeded(source, target)

@@ -105,7 +105,8 @@ class _Work:
 
 
 class Collector:
-    """For one leadership.
+    """
+    Plans the garbage collection of chunks during one leadership.
 
     :param first_job: above every job number of former leaderships, and apart from the planner's.
     """

@@ -89,7 +89,7 @@ def targets(
 
 
 def by_health(held: Iterable[tuple[int, int]], views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
-    """Of (index, node) those that may be readable, in the order in which to try them."""
+    """The (index, node) pairs that may be readable, in the order in which to try them."""
     living = [(index, node) for index, node in held if node in views and views[node].state is not NodeState.DEAD]
     return sorted(living, key=lambda each: views[each[1]].state in (NodeState.SUSPECT, NodeState.MAINTENANCE))
 

@@ -38,7 +38,7 @@ class Meter:
         self._copied: deque[tuple[float, int]] = deque()
 
     def add(self, length: int, now: float) -> None:
-        """So many bytes were copied."""
+        """Record that ``length`` bytes were copied."""
         self._forget(now)
         if self._began is None:
             self._began = now
@@ -168,7 +168,7 @@ def limit_of(debt: Debt, work: Work, rate: int, limits: Allowed) -> str:
 
 
 def seconds_left(debt: Debt, work: Work, rate: int) -> float | None:
-    """Until everything that has a place has its copies; None where that cannot be told."""
+    """The estimated seconds until all placeable chunks are repaired, or None if unknown."""
     left = debt.bytes - work.unplaceable_bytes
     if debt.scanning or left <= 0 or rate <= 0:
         return None
@@ -176,7 +176,7 @@ def seconds_left(debt: Debt, work: Work, rate: int) -> float | None:
 
 
 def redundancy(debt: Debt, work: Work, rate: int, usual: int, limits: Allowed, paused: tuple[str, ...]) -> Redundancy:
-    """All of it, for the wire."""
+    """The state of repair as a Redundancy message."""
     left = seconds_left(debt, work, rate)
     return Redundancy(
         chunks=debt.chunks,

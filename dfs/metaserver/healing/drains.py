@@ -51,7 +51,7 @@ def left_behind(reply: Reply, nodes: Mapping[int, NodeView]) -> list[int]:
 
 
 class Drains:
-    """By node number."""
+    """The progress of running drains, by node number."""
 
     def __init__(self) -> None:
         self._drains: dict[int, _Drain] = {}
@@ -68,7 +68,7 @@ class Drains:
         self._drains.setdefault(node, _Drain())
 
     def end(self, node: int) -> None:
-        """It is not drained any more; idempotent."""
+        """Stop tracking a node's drain.  Idempotent."""
         self._drains.pop(node, None)
 
     def scanned(self, node: int, index: int, is_first: bool, left: Collection[int], is_last: bool, now: float) -> None:
@@ -90,7 +90,7 @@ class Drains:
             drain.since = 0
 
     def copied(self, node: int, length: int) -> None:
-        """One chunk of it was copied elsewhere."""
+        """Record that a chunk of a draining node was copied elsewhere."""
         drain = self._drains.get(node)
         if drain is None:
             return
@@ -151,6 +151,6 @@ class Removals:
         self._next_scan[node] = now + REMOVE_AGAIN
 
     def forget(self, node: int) -> None:
-        """It is removed."""
+        """Stop tracking a node whose removal is complete."""
         self._after.pop(node, None)
         self._next_scan.pop(node, None)

@@ -33,7 +33,7 @@ class Copy:
 
     @property
     def seconds(self) -> float:
-        """How long it may take."""
+        """The time limit of this copy."""
         return JOB_SECONDS + self.chunk.length * self.chunk.scheme.data / SLOWEST
 
 
@@ -52,7 +52,7 @@ class PendingCopy:
 
 
 class PendingCopies:
-    """By job, and by chunk."""
+    """The copies in progress, indexed by job and by chunk."""
 
     def __init__(self) -> None:
         self._of_job: dict[int, PendingCopy] = {}
@@ -95,7 +95,7 @@ class PendingCopies:
         return {file_id for file_id, _ in self._of_key}
 
     def at(self, node: int) -> list[Copy]:
-        """Those from or to the node."""
+        """The copies from or to a node."""
         return [each.copy for each in self._of_job.values() if node in (each.copy.source, each.copy.target)]
 
     def late(self, now: float) -> list[int]:

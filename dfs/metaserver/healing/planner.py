@@ -185,7 +185,7 @@ class Planner:
             self.short(copy.chunk.file_id, copy.chunk.index)
 
     def _node_returned(self, number: int) -> None:
-        """Its replicas count again: only what was unplaceable is worth a scan."""
+        """Handle a node's return.  Its replicas count again, so only unplaceable chunks are worth a scan."""
         self._scans.ended(number)
         if self._unplaceable.node_back(number):
             self._open_scans[number] = b""
@@ -312,7 +312,7 @@ class Planner:
         return urgency
 
     def _forget(self, key: Key) -> bool:
-        """Whether it was in the backlog, or unplaceable."""
+        """Drop a chunk from the backlog and the unplaceable set.  Returns whether it was in either."""
         return self._backlog.drop(key) | self._unplaceable.drop(key)
 
     def _put_unplaceable(self, copies: ChunkCopies, reason: str, now: float, scan: Request | None = None) -> None:

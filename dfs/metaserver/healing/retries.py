@@ -48,13 +48,15 @@ class Retries:
         return found
 
     def forgive(self, key: Key) -> None:
-        """It succeeded, or needs nothing; idempotent."""
+        """Forget the failures of a chunk that was copied or needs no copy.  Idempotent."""
         self.failures.pop(key, None)
         self.refused.discard(key)
 
     def holds(self, key: Key, live: int) -> bool:
-        """Whether it must wait; not where no copy is live and a node that was to remove its replica was not asked
-        yet."""
+        """
+        Whether a chunk must wait before its next try.  A chunk without a live copy does not, unless a node that was to
+        remove its replica has already been asked.
+        """
         if live == 0 and key not in self.refused:
             self.times.pop(key, None)
             self.chunks.pop(key, None)
@@ -65,7 +67,7 @@ class Retries:
         heappush(self.heap, (when, key))
 
     def due(self, now: float) -> Iterator[Key]:
-        """Those whose time has come; they are removed."""
+        """Yield and remove the chunks whose retry is due."""
         while self.heap and self.heap[0][0] <= now:
             when, key = heappop(self.heap)
             if self.times.get(key) == when:
@@ -82,8 +84,10 @@ WORTH = 16  # failed tries that one copy makes up for
 
 @define
 class Attempts:
-    """Whether it is worth trying what waits without a pause: not where all possible targets are busy.  In VAIN_SECONDS
-    each chunk is tried once, and some more for each copy that begins.  ``vain`` counts tries that began nothing."""
+    """
+    Limits futile tries to start copies while all possible targets are busy.  In VAIN_SECONDS each chunk is tried once,
+    and some more for each copy that begins.  ``vain`` counts tries that began nothing.
+    """
 
     vain: int = 0
     until: float = 0.0

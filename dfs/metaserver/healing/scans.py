@@ -140,7 +140,7 @@ class Scans:
                 return
 
     def ended(self, scan: int) -> None:
-        """Its node is alive, or removed: there is nothing to find there.  Idempotent."""
+        """End a scan, because its node is alive again or was removed.  Idempotent."""
         self.open.pop(scan, None)
         self._latest.pop(scan, None)
         for queue in list(self._again):
@@ -174,7 +174,7 @@ class Scans:
         return Request(None, b"", chunks) if chunks else None
 
     def _has_room(self, queue: int, room: int, most: int) -> bool:
-        """From when half of its places are free, as long as a page finds room."""
+        """Whether a queue should be refilled.  That starts when it is half empty, and goes on while a page fits."""
         least = min(PAGE, most // 2) if queue in self._filling else most // 2
         has_room = room > 0 and room >= least
         (self._filling.add if has_room else self._filling.discard)(queue)

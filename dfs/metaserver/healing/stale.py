@@ -71,7 +71,8 @@ def may_go(stale: Stale, copies: ChunkCopies | None, views: Mapping[int, NodeVie
 
 
 class StaleReplicas:
-    """For one leadership.
+    """
+    Plans the removal of stale replicas during one leadership.
 
     :param first_job: above every job number of former leaderships, and apart from all others.
     """
@@ -104,7 +105,7 @@ class StaleReplicas:
         return tuple(found)
 
     def forget(self, node: int) -> None:
-        """It is dead or removed: what waits for it is dropped.  When it returns its inventory names it again."""
+        """Drop the waiting replicas of a dead or removed node.  When it returns its inventory names it again."""
         self._count -= len(self._waiting.pop(node, ()))
 
     def receive(

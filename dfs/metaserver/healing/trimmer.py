@@ -113,7 +113,10 @@ class Step(enum.Enum):
 
 @define
 class Trim:
-    """One chunk.  ``evidence`` is 0 until the replica of ``number`` at the node ``goes`` is retired."""
+    """
+    The removal of one surplus replica of a chunk.  ``evidence`` is 0 until the replica of ``number`` at the node
+    ``goes`` is retired.
+    """
 
     copies: ChunkCopies
     goes: int
@@ -149,7 +152,8 @@ class Order:
 
 
 class Trimmer:
-    """For one leadership.
+    """
+    Plans the removal of surplus replicas during one leadership.
 
     :param first_job: above every job number of former leaderships, and apart from those of other kinds.
     """

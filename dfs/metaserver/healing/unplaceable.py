@@ -66,7 +66,7 @@ class Unplaceable:
         self._may_help = self._has_returned = False
 
     def __len__(self) -> int:
-        """Those that are not held are counted once their home ended."""
+        """The number of unplaceable chunks.  Those not held in memory are counted once their scan has ended."""
         return len(self.held) + sum(each.chunks for each in self._sums.values())
 
     # ---- who comes and goes
@@ -88,7 +88,7 @@ class Unplaceable:
             self._count(chunk, live, home, met_by)
 
     def is_news(self, key: Key) -> bool:
-        """Whether it is to be reported: once, until it was whole again, and only so many."""
+        """Whether to report a chunk.  Each is reported once until it has healed, up to MAX_TOLD chunks."""
         if len(self._told) >= MAX_TOLD and len(self) < MAX_TOLD // 2:
             self._told.clear()  # most of them are not here any more
         is_new = key not in self._told and len(self._told) < MAX_TOLD
@@ -106,20 +106,20 @@ class Unplaceable:
             into.chunks += 1
 
     def drop(self, key: Key) -> bool:
-        """Whether it was held."""
+        """Remove a chunk.  Returns whether it was held."""
         held = self.held.pop(key, None)
         if held is not None:
             self.tally.count(held.chunk, held.live, -1)
         return held is not None
 
     def forgive(self, key: Key) -> None:
-        """It needs nothing any more; idempotent."""
+        """Forget that a chunk was reported, because it needs no repair any more.  Idempotent."""
         self._told.discard(key)
 
     # ---- scans
 
     def scan_began(self, scan: int) -> None:
-        """Its sum is counted again; the former one counts until the scan ends."""
+        """Start a new count for a scan.  The previous count is used until the scan ends."""
         fresh = self._counting[scan] = Sum()
         self._sums.setdefault(scan, fresh)
 
@@ -173,7 +173,7 @@ class Unplaceable:
         return self._ended + max(ROUND_SECONDS, REST * self._took)
 
     def due(self, most: int) -> list[Key]:
-        """Some of those held that this round has not looked at yet; each is returned once a round."""
+        """Up to ``most`` held chunks that this round has not retried.  Each is returned once a round."""
         found = list(islice(self._behind(), most))
         for key in found:
             held = self.held[key]

@@ -13,7 +13,8 @@ Replica = tuple[int, int, int]  # file id, index, generation
 
 
 class Verifications:
-    """By node number.
+    """
+    The verifications of replicas that the leader has ordered, by node number.
 
     :param first_job: above every job number of earlier leaderships, and apart from those of other kinds.
     """
@@ -42,5 +43,5 @@ class Verifications:
         self._asked.get(node, {}).pop(replica, None)
 
     def forget(self, node: int) -> None:
-        """It is dead, or removed."""
+        """Drop the verifications of a dead or removed node."""
         self._asked.pop(node, None)

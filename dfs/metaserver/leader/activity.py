@@ -59,11 +59,11 @@ class Activity:
         self.add(kind, copy.target, copy.chunk.length, REASONS.get(copy.urgency, "lacked copies"))
 
     def unplaceable(self, chunk: ChunkCopies, reason: str) -> None:
-        """There is no place for a copy of the chunk."""
+        """Count a chunk for which no server can take a copy."""
         self.add(EventKind.SET_ASIDE, 0, chunk.length, reason)
 
     def add(self, kind: EventKind, node: int, length: int, why: str) -> None:
-        """One chunk of ``length`` bytes."""
+        """Add a chunk of ``length`` bytes to the totals of an event."""
         key = (kind, node, why)
         if key in self._sums or len(self._sums) < MAX_SUMS:
             count, total = self._sums.get(key, (0, 0))
@@ -84,8 +84,9 @@ class Rebalanced:
 
 
 async def rebalanced(database: Database) -> Rebalanced:
-    """Since rebalancing was switched on, whoever led meanwhile: the log of events, read backwards, as far as it is
-    kept."""
+    """
+    The chunks and bytes moved since rebalancing was switched on, under any leader, as far as the event log reaches.
+    """
     found, before = Rebalanced(), 0
     while before != 1:
         before, events = await database.look(_page_before, before)

@@ -25,7 +25,8 @@ Nodes = tuple[int, ...]
 
 
 class Allocation:
-    """For one leadership.
+    """
+    Chooses the nodes for new chunks during one leadership.
 
     :param view: a node of the roster as it is now.
     :param draw: numbers in [0, 1).
@@ -40,11 +41,11 @@ class Allocation:
         roster.changed.update(roster.numbers())
 
     def reserve(self) -> Reservation:
-        """For the chunks of one request."""
+        """Begin a Reservation for the chunks of one request."""
         return Reservation(self._roster, self._choose, self._choose_stripe, self._unseen)
 
     def _unseen(self, placements: Iterable[Placement]) -> list[Placement]:
-        """Those that no earlier answer had: a retry may draw the very nodes of its remembered answer."""
+        """The placements that no earlier answer had.  A retry may draw the same nodes as its remembered answer."""
         found = [each for each in placements if each.generation > self._counted]
         self._counted = max((each.generation for each in found), default=self._counted)
         return found

@@ -49,13 +49,14 @@ class _Count:
     tally: Tally = field(factory=Tally)
 
     def is_due(self, changes: bytes, may_recount: bool) -> bool:
-        """Whether it is to be repeated although the disks are the same."""
+        """Whether the count should be repeated although the disks have not changed."""
         is_old = self.after is None and self.changes != changes
         return is_old and (self.steps == 1 or may_recount)
 
 
 class CensusTaker:
-    """For one leadership.
+    """
+    Takes the census of chunks during one leadership.
 
     :param now_ms: gives the cluster time.
     :param allows: whether a command may be proposed now.
@@ -71,7 +72,7 @@ class CensusTaker:
         self._next_due = float("-inf")
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
-        """Returns whether a count is in its first step, which is worth waiting for."""
+        """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
         self._changes = await self._services.database.look(changes)
         if self._kept is None:
             rows = await self._services.database.look(schema.WALKS.page, len(Walker))
@@ -123,7 +124,7 @@ class CensusTaker:
             await self._services.database.propose(command, Changed)
 
     async def wait(self, until: float) -> None:
-        """For the end of a count that hurries, but not beyond that time."""
+        """Wait for a hurried count to end, at most until the time ``until``."""
         count = self._running
         while count is not None and count is self._running:
             if self._services.seconds() >= min(until, count.hurries_until):

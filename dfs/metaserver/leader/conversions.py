@@ -204,7 +204,8 @@ class Conversions:
         self.last_review, self.review, self._reviewed = self.review, None, now
 
     def waiting_bytes(self, marked_bytes: int) -> tuple[int, int]:
-        """Of all chunks that are known to wait, and of the exposed ones among them.
+        """
+        The bytes of all chunks known to wait for conversion, and of the exposed ones among them.
 
         :param marked_bytes: of all marked files.  It stands for those that do not fit into the queue.
         """

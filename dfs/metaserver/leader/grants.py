@@ -73,7 +73,7 @@ class Grants:
     def uploads(
         self, peer: PeerInfo, request: CreateUploads | ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS
     ) -> UploadsGranted:
-        """With a grant to write each chunk of the batch that ``request`` asked for."""
+        """A copy of ``granted`` with a signed grant to write each chunk of the batch."""
         expires_ms = self._now_ms() + min(valid_ms, VALID_MS)
         spread = Spread(granted.targets, granted.quorum)
         kind, index = (GrantKind.SHARDS, granted.scheme.indexes(0)[0]) if granted.scheme else (GrantKind.PUT, 0)

@@ -46,14 +46,14 @@ class Turn:
         self.spans.clear()
 
     def cover(self, after: bytes, upto: bytes) -> None:
-        """This range is compared."""
+        """Mark a range of the inventory as compared."""
         self.spans[after] = upto
         while self.covered in self.spans:
             self.covered = self.spans.pop(self.covered)
 
 
 class InventoryTurns:
-    """By node number.  Times are monotonic seconds."""
+    """Schedules the inventories of chunk servers, by node number.  Times are monotonic seconds."""
 
     def __init__(self) -> None:
         self._due: dict[int, float] = {}
@@ -80,7 +80,9 @@ class InventoryTurns:
             turn.number = None
 
     def registered(self, node: int, is_new_process: bool) -> None:
-        """It registered because it is new, or because its connection broke: then what it was sending was cut off."""
+        """
+        Note a registration.  A new process owes an inventory; after a reconnect, an inventory in progress was cut off.
+        """
         turn = self._turns.get(node)
         if is_new_process:
             self.wanted(node)

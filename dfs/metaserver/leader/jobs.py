@@ -58,7 +58,8 @@ class _Waiting:
 
 
 class Jobs:
-    """By node number.  Times are monotonic seconds.
+    """
+    The jobs that wait for each chunk server's next heartbeat.  Times are monotonic seconds.
 
     :param expired: called with each job that is dropped: it failed.
     """

@@ -163,7 +163,7 @@ class Leader:
         return self.services.roster.shown(number, self.liveness.state(number, self.services.seconds()))
 
     def states(self) -> Opinions:
-        """Of all of them, as of now."""
+        """The current states of all chunk servers."""
         now, roster = self.services.seconds(), self.services.roster
         return roster.states(lambda number: roster.shown(number, self.liveness.state(number, now)))
 
@@ -185,7 +185,7 @@ class Leader:
         return self.services.roster.view(number, self.state(number), settled)
 
     def views(self) -> tuple[NodeView, ...]:
-        """All chunk servers."""
+        """The placement views of all chunk servers."""
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
@@ -204,7 +204,10 @@ class Leader:
         return any(self.state(number) is NodeState.ALIVE for number in freeing)
 
     def has_inventories(self) -> bool:
-        """False for a while after a rebuild, when chunks only seem to lack their replicas."""
+        """
+        Whether the inventories of the live nodes have settled.  False for a while after a rebuild, when chunks only
+        seem to lack their replicas.
+        """
         alive = filter(self.is_alive, self.services.roster.numbers())
         return self.inventories.is_settled(alive, self.services.seconds())
 
@@ -267,7 +270,7 @@ class Leader:
             self.wake("repair")
 
     def node_removed(self, number: int) -> None:
-        """It was removed from the cluster."""
+        """Forget a chunk server that was removed from the cluster."""
         self._node_gone(number)
         self.copies.forget(number)
         self.liveness.forget(number)

@@ -26,10 +26,12 @@ class _Lease:
 
 
 class LeaseTable:
-    """One entry for each upload, and one in a heap, which renewals do not touch.  Entries of uploads that ended stay in
-    the heap until they are most of it; then it is built again.
+    """
+    The leases of open uploads.  One entry for each upload, and one in a heap, which renewals do not touch.  Entries of
+    uploads that ended stay in the heap until they are most of it; then it is built again.
 
-    :ivar lease_ms: how long a lease lasts."""
+    :ivar lease_ms: how long a lease lasts.
+    """
 
     def __init__(self, ttl_ms: int = UPLOAD_TTL_MS, lease_ms: int = LEASE_MS) -> None:
         self._term_ms = ttl_ms + lease_ms

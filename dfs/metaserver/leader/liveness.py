@@ -41,7 +41,8 @@ class _Node:
 
 
 class Liveness:
-    """All nodes, for one leadership.  Times are monotonic seconds.
+    """
+    Tracks which chunk servers are alive, during one leadership.  Times are monotonic seconds.
 
     :param suspect_after: seconds of silence, DFS_SUSPECT_AFTER; ``dead_after``: DFS_DEAD_AFTER.
     """
@@ -64,7 +65,7 @@ class Liveness:
             node.dead = dead
 
     def forget(self, number: int) -> None:
-        """It was removed."""
+        """Forget a node that was removed."""
         self._nodes.pop(number, None)
 
     def registered(self, number: int, boot: bytes, now: float) -> None:
@@ -101,14 +102,16 @@ class Liveness:
         return Beat.RETURNED if node.dead else Beat.OK
 
     def spoke(self, number: int, now: float) -> None:
-        """It sent something other than a heartbeat, with its folder's incarnation, so it lives.  Only a heartbeat
-        brings back a node that is recorded as dead."""
+        """
+        Count a message other than a heartbeat as a sign of life, if it came with the node's incarnation.  Only a
+        heartbeat brings back a node that is recorded as dead.
+        """
         node = self._nodes.get(number)
         if node is not None and not node.dead:
             node.heard = now
 
     def give_up(self, number: int, now: float) -> None:
-        """Its time-out is over now."""
+        """Make a node's time-out expire now."""
         if (node := self._nodes.get(number)) is not None:
             node.heard = min(node.heard, now - self._dead_after)
 

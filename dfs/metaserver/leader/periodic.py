@@ -44,7 +44,7 @@ class Periodic:
         self._loop = Deferred.fromCoroutine(self._run()).addErrback(self._ended)
 
     def stop(self) -> None:
-        """No round begins after this, and what the present one waits for is cancelled; idempotent."""
+        """Stop the loop, and cancel the round in progress.  Idempotent."""
         self._running = False
         loop, self._loop = self._loop, None
         if loop is not None:
@@ -58,7 +58,7 @@ class Periodic:
             pause.callback(None)
 
     async def run(self) -> bool:
-        """One round, after the present one if there is any.  Raises what the round raises."""
+        """Run one round, after any round in progress.  Raises what the round raises."""
         await self._turn.acquire()
         try:
             return await self._round()

@@ -53,7 +53,7 @@ class ReservedIds:
         self._ranges.append(_Range(reserved, now_ms + self._lease_ms))
 
     def take(self, count: int, above: int, now_ms: int) -> list[tuple[FileId, Generation]]:
-        """So many ids above this one, each with its generation; none where a new range is needed."""
+        """Take ``count`` ids above ``above``, each with its generation.  Returns none if a new range is needed."""
         if not self._ranges:
             return []
         current = self._ranges[-1]
@@ -86,10 +86,10 @@ class ReservedIds:
         return self._granted.pop(file_id) if granted is not None and granted.writer == writer else None
 
     def pending(self, ids: Iterable[int]) -> tuple[ReservedUpload, ...]:
-        """Those of them that wait for their commit."""
+        """The uploads among ``ids`` that wait for their commit."""
         return tuple([self._pending[file_id] for file_id in ids if file_id in self._pending])
 
     def forget(self, file_id: int) -> None:
-        """It is committed, or given up."""
+        """Forget an id whose upload was committed or abandoned."""
         self._pending.pop(file_id, None)
         self._granted.pop(file_id, None)

@@ -66,17 +66,17 @@ class Margins:
         return any(free < marks.trash for free, marks, *_ in self._disks)
 
     def for_writer(self, need: Need) -> int:
-        """For a writer that is refused.  It is 0 if the trash cannot help it."""
+        """The bytes to free for a writer that was refused, or 0 if the trash cannot help."""
         margins = self._helped(need.size)
         return shortfall(margins, need.disks) if len(margins) >= need.disks else 0
 
     def for_uploads(self, copies: int, quorum: int) -> int:
-        """Until as many disks as a new file wants are above the mark of the trash."""
+        """The bytes to free so that as many disks as a new file needs are above the trash threshold."""
         margins = self._helped(CHUNK_SIZE)
         return shortfall(margins, copies) if len(margins) >= min(quorum, copies) else 0
 
     def for_healing(self) -> int:
-        """Until each disk that takes no more copies is above the mark of the trash."""
+        """The bytes to free so that each disk too full for repairs is above the trash threshold."""
         full = (disk for disk in self._disks if disk.free < disk.marks.healing + MAX_CHUNK_SIZE)
         return sum(max(0, marks.trash - free) for free, marks, trash, _ in full if free + trash > marks.healing)
 

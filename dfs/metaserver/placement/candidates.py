@@ -72,7 +72,7 @@ class Candidates:
         self.count += (weight > 0) - (former_weight > 0)
 
     def drop(self, number: int) -> None:
-        """It can take nothing any more; idempotent."""
+        """Exclude a node that can take no more replicas.  Idempotent."""
         rack = self._rack_of.get(number)
         if rack is not None:
             self.count -= self._racks[rack].set(number, 0) > 0
@@ -91,7 +91,7 @@ class Candidates:
     def draw(
         self, used: Sequence[str], excluded: Collection[int], draw: Callable[[], float]
     ) -> tuple[int, Close] | None:
-        """One of those nodes, and how close it is."""
+        """Draw a node at random by weight.  Returns it with its closeness to the ``used`` racks."""
         hidden = self._hide(excluded)
         found = None
         for close, racks in self._groups(used):
@@ -107,7 +107,7 @@ class Candidates:
         return found
 
     def _hide(self, excluded: Collection[int]) -> list[tuple[_Rack, int, int]]:
-        """They weigh nothing until :meth:`_show`."""
+        """Set the weights of the excluded nodes to zero until :meth:`_show`."""
         hidden = []
         for number in excluded:
             name = self._rack_of.get(number)

@@ -112,7 +112,7 @@ class NodePool:
         (self._slow.add if view.is_slow else self._slow.discard)(view.number)
 
     def drop(self, number: int) -> None:
-        """It has no room any more."""
+        """Remove a node that has no room left."""
         self._alive.drop(number)
         self._suspect.drop(number)
         self._slow.discard(number)
@@ -167,7 +167,7 @@ class Racks:
         return self._known[key]
 
     def has_better(self, rack: str, others: Sequence[str], parity: int) -> bool:
-        """The same for one shard in ``rack``, whose chunk has the other shards in ``others``."""
+        """Whether a shard in ``rack`` would be less crowded in another rack, given the other shards in ``others``."""
         key = (f"\0{parity}", rack, *sorted(others))
         if key not in self._known:
             if len(self._known) >= _MOST_KNOWN:

@@ -23,7 +23,10 @@ class AtRestRequests:
         self._services, self._leading = services, leading
 
     async def require(self, request: m.RequireEncryption) -> m.Done:
-        """Raises BadRequest, which names the servers that are in the way."""
+        """
+        Turn the requirement of encrypted disks on or off.  Raises BadRequest, which names the servers that are in the
+        way.
+        """
         leader, database = self._leading(), self._services.database
         if not request.on:
             return m.Done() if request.dry_run else await database.propose(request, m.Done)
@@ -55,7 +58,7 @@ class AtRestRequests:
 
 
 def check_admitted(services: Services, request: m.Register) -> None:
-    """Raises Forbidden for a server that would break the promise."""
+    """Raises Forbidden for an unencrypted chunk server if the cluster requires encryption at rest."""
     if services.machine.accounts.at_rest and not request.encrypted:
         raise Forbidden(
             f"this cluster stores files only on encrypted disks, and that of {request.name} is not",

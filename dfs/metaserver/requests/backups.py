@@ -35,7 +35,8 @@ class _Reading:
 
 
 class BackupRequests:
-    """Only the thread of the tables touches the reading.
+    """
+    Handles the requests for metadata backups.  Only the tables' thread touches the open stream.
 
     :param leading: the present leadership; raises NotLeader or Unavailable.
     :param reach: tells RaftNode.reach.

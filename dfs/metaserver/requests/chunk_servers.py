@@ -63,7 +63,7 @@ class ChunkServerRequests:
     # ---- registration
 
     async def register(self, peer: PeerInfo, request: Register) -> Registered:
-        """Raises Forbidden, Unavailable."""
+        """Register a chunk server.  Raises Forbidden, Unavailable."""
         leader, services = self._leading(), self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
@@ -89,7 +89,10 @@ class ChunkServerRequests:
         return peer.level < NOISE_LEVEL and self._services.machine.accounts.protected
 
     def _refuse_clone(self, leader: Leader, known: _Known, request: Register) -> None:
-        """Raises Unavailable while it may have moved, Forbidden once it is proven to be a second process."""
+        """
+        Refuse a second process with a live node's identity.  Raises Unavailable while the node may merely have moved,
+        and Forbidden once the clone is proven.
+        """
         number, services = known.number, self._services
         has_moved = request.address != known.record.address
         is_same_process = leader.liveness.boot(number) == request.boot
@@ -110,7 +113,7 @@ class ChunkServerRequests:
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
     def _refuse_restored(self, known: _Known, request: Register) -> None:
-        """Raises Unavailable."""
+        """Raises Unavailable if a node's folder is older than what the cluster has seen of it."""
         highest = known.record.highest
         if request.number >= highest:
             self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
@@ -151,7 +154,7 @@ class ChunkServerRequests:
     # ---- heartbeats
 
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
-        """Raises DFSError."""
+        """Answer a chunk server's heartbeat.  Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
         if peer.level < NOISE_LEVEL:
             return answer
@@ -201,8 +204,10 @@ class ChunkServerRequests:
         return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:
-        """On a large cluster not for every heartbeat, for each round looks at every node: jobs that were given in
-        advance bridge the time."""
+        """
+        Whether to plan repairs for this heartbeat.  Each round looks at every node, so a large cluster plans less often
+        and relies on jobs given in advance.
+        """
         nodes = len(self._services.roster.numbers())
         return self._services.seconds() - leader.copies.planned >= nodes / MAX_LOOKS
 
@@ -249,8 +254,10 @@ def _known(store: IKeyValueStore, incarnation: bytes) -> _Known | None:
 
 
 def _check_rack(request: Register) -> None:
-    """Raises Forbidden.  Only a label that is new is checked: no server is shut out for one that was accepted
-    before."""
+    """
+    Raises Forbidden for a rack name with control characters.  Only a label that is new is checked: no server is shut
+    out for one that was accepted before.
+    """
     if not request.rack.isprintable():
         raise Forbidden(
             f"{request.rack!r} is not a valid rack name", hint="start it with a --rack that has no control characters"

@@ -59,7 +59,7 @@ class DamageRequests:
         self._leading, self._leader = leading, leader
 
     async def report_damage(self, peer: PeerInfo, report: m.ReportDamage) -> Done:
-        """Raises DFSError."""
+        """Handle a chunk server's report of a damaged replica.  Raises DFSError."""
         leader, name = self._leading(), self._services.roster.name(report.node)
         self._services.roster.check_speaker(peer, report.node, report.incarnation)
         found = await self._database.look(find, report)
@@ -156,7 +156,7 @@ def find(store: IKeyValueStore, report: m.ReportDamage) -> _Found:
 
 
 def _event(report: m.ReportDamage, found: _Found) -> NoteEvent:
-    """Each damage by itself: which chunk of which file, and where in it the bad bytes begin."""
+    """The event for one damaged replica: its file, its chunk, and the offset of the bad bytes."""
     file = repr(found.file[:MAX_NAME]) if found.file else "no committed file"
     where = "" if report.offset is None else f" at offset {report.offset}"
     detail = f"{piece_name(report.index)} of {file} {_WORDS[report.kind]}{where}"
@@ -169,7 +169,8 @@ def _event(report: m.ReportDamage, found: _Found) -> NoteEvent:
 def judge(
     store: IKeyValueStore, request: m.JudgeQuarantined, alive: Collection[int], proven: Collection[int]
 ) -> tuple[QuarantineVerdict, ...]:
-    """For each replica whether it is kept, served again, or deleted.
+    """
+    Decide for each quarantined replica whether it is kept, served again, or deleted.
 
     :param alive: nodes that are alive.
     :param proven: those whose replicas count as survivors.
@@ -207,6 +208,6 @@ def _judge_one(
 
 
 def _is_wanted(aside: m.SetAside, copies: ChunkCopies) -> bool:
-    """Whether it is whole and has the committed bytes."""
+    """Whether a quarantined replica is intact and has the committed bytes."""
     told = (aside.index, aside.generation, aside.length, aside.sha256)
     return aside.whole and told == (copies.index, copies.generation, copies.length, copies.sha256)

@@ -49,7 +49,7 @@ class ExplainRequests:
         self._services, self._leading = services, leading
 
     async def explain(self, request: Explain) -> Explanation:
-        """Raises FileNotFound."""
+        """Explain the placement of a chunk.  Raises FileNotFound."""
         leader, services = self._leading(), self._services
         info = await services.database.read(queries.readable_file, request.file_id)
         chunk = await services.database.read(queries.in_force, request.file_id, request.index)

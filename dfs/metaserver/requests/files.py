@@ -112,7 +112,7 @@ def with_index(store: IKeyValueStore, question: Callable[..., Found], arguments:
 def open_files(
     store: IKeyValueStore, cluster_id: bytes, files: tuple[m.GetFile, ...], states: queries.States
 ) -> FilesOpened:
-    """Each with its chunk where it has just one.  Raises BadRequest."""
+    """Look up several files.  A file of one chunk comes with that chunk's locations.  Raises BadRequest."""
     opened = []
     known: dict[int, Replica] = {}
     for file in files:
@@ -129,7 +129,7 @@ def open_files(
 
 
 def open_range(store: IKeyValueStore, cluster_id: bytes, request: m.OpenRange, states: queries.States) -> m.RangeOpened:
-    """Raises FileNotFound, BadRequest."""
+    """Look up a file, and locate the chunks of a range of it.  Raises FileNotFound, BadRequest."""
     info = history.get_file(store, m.GetFile(request.name, None, True, request.when))
     at, end, room = request.offset, min(request.offset + request.length, info.size), LOCATED
     located = []

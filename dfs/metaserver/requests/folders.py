@@ -25,7 +25,9 @@ class FolderRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def get(self, request: m.GetFolder, user: m.User) -> m.FolderInfo:
-        """Like its usage, what its past holds is told only to those who may list the whole folder."""
+        """
+        Describe a top folder.  The size of its history, like its usage, is shown only to users who may list all of it.
+        """
         self._leading()
         info = await self._database.read(folders.get_folder, request.folder)
         return info if user.may(m.Right.LIST, request.folder) else evolve(info, past=PastUsage())

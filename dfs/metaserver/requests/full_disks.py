@@ -43,14 +43,14 @@ async def refusal(leader: Leader, replication: int, length: int) -> DFSError | N
 
 
 async def check_members(leader: Leader) -> None:
-    """Before a new file, which makes the tables grow.  Raises ClusterFull, Unavailable."""
+    """Refuse a new file while the metadata servers are short of space.  Raises ClusterFull, Unavailable."""
     if short := leader.disk_space.short:
         sentence = f"the disks of the metadata members {', '.join(short)} are full"
         raise await _full(leader, sentence, Need(len(_rooms(leader))))
 
 
 async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
-    """The same for the files of a batch, of which only the empty ones were granted."""
+    """Improve the refusals of a batch that found too few targets, if full disks are the reason."""
     if len(granted.targets) >= granted.quorum or (error := await refusal(leader, replication, length)) is None:
         return granted
     better = m.Refusal(error.code, error.message, error.hint)
@@ -80,7 +80,10 @@ async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
 
 
 async def _is_returning(leader: Leader) -> bool:
-    """Also right after the entry that ended a file.  A disk that has not reported yet may have room."""
+    """
+    Whether space is about to be freed, as it is right after a file has ended.  A disk that has not reported yet may
+    have room.
+    """
     await leader.run("table changes")
     ended_lists = await leader.services.database.look(queries.ended_lists, 1)
     if leader.is_freeing_space() or ended_lists:
@@ -132,7 +135,7 @@ class SpaceRequests:
         return kind(f"{error.message} ({use.holders})", use.advice)
 
     async def batch_with_advice(self, granted: m.UploadsGranted, user: m.User, level: int) -> m.UploadsGranted:
-        """The same for the files of a batch, in the code that a peer of this feature level knows."""
+        """Add advice to a batch's ClusterFull refusals, with the error code that a peer of this feature level knows."""
         full = {each.refusal for each in granted.outcomes if each.refusal and each.refusal.code == ClusterFull.code}
         if not full:
             return granted
@@ -142,7 +145,7 @@ class SpaceRequests:
         return evolve(granted, outcomes=tuple(outcomes))
 
     async def check_room(self, request: m.CheckRoom) -> m.Done:
-        """It refuses only what cannot fit even if the quarantine and the whole trash yield."""
+        """Refuse an upload that would not fit even if the quarantine and the trash were emptied."""
         leader, copies = self._leading(), request.replication
         if not 1 <= copies <= MAX_REPLICATION:
             raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")

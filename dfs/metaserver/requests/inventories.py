@@ -118,7 +118,7 @@ class InventoryRequests:
         return changed.count
 
     def _is_behind(self, leader: Leader, node: int, count: int) -> None:
-        """Until this leadership ends nothing is deleted, whatever else is found."""
+        """Raise the alarm that the metadata is older than a node's replicas.  This leadership then deletes nothing."""
         sentence = (
             f"{self._services.roster.name(node)} holds {count} replicas that metadata has not issued yet: the metadata "
             "was restored from an older state, so nothing is deleted"

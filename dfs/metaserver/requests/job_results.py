@@ -34,7 +34,7 @@ _UNREACHABLE = (Disconnected.code, DeadlinePassed.code, Unavailable.code)
 
 
 async def record(leader: Leader, beat: Heartbeat) -> None:
-    """All results of a heartbeat.  Raises DFSError."""
+    """Record the job results that a heartbeat reports.  Raises DFSError."""
     copied = [result for result in beat.results if result.kind in _COPIES and result.file_id != PROBE_FILE]
     for result in beat.results:
         if result.kind is JobKind.COPY and result.file_id == PROBE_FILE and result.code == 0:
@@ -92,8 +92,10 @@ async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> No
 
 
 async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
-    """One entry for what one heartbeat reports, or more where it does not fit.  Also for files that ended: then their
-    node is noted, so that it deletes the copy too.  Whether all are on the record."""
+    """
+    Record finished copies in as few log entries as possible, and return whether all were recorded.  Copies of deleted
+    files are noted too, so that their node deletes them.
+    """
     database = leader.services.database
     commits = await database.look(_commits, results) if results else ()
     recorded = 0

@@ -77,7 +77,7 @@ class KeyRequests:
         return {name: each.version for name, each in answers.items()} | {self._services.config.node: self._keys.version}
 
     def note_refused(self, name: str, key: int) -> None:
-        """Somebody who calls himself so did not prove the cluster key of this number."""
+        """Record that the server ``name`` was refused with key version ``key``."""
         services = self._services
         if key not in self._keys.secrets and (name in services.members or services.roster.find(name) is not None):
             self._shut_out[name.partition("/")[0]] = services.seconds()

@@ -56,13 +56,13 @@ class MemberRequests:
         self._services, self._raft = services, raft
 
     async def members(self, request: GetMembers) -> Members:
-        """Raises NotLeader."""
+        """List the members.  Raises NotLeader."""
         if request.of_leader:
             self._check_leads()
         return self._members()
 
     async def change(self, request: ChangeMember) -> Members:
-        """Raises DFSError, RaftError."""
+        """Add, promote or remove a member.  Raises DFSError, RaftError."""
         self._check_leads()
         try:
             check_node_name(request.name)
@@ -80,7 +80,7 @@ class MemberRequests:
         return self._members()
 
     async def transfer(self, request: TransferLeadership) -> Done:
-        """Raises DFSError, RaftError."""
+        """Transfer the leadership.  Raises DFSError, RaftError."""
         if request.to != self._services.config.node or self._raft.status().role != "leader":
             self._check_leads()
             await self._raft.transfer(request.to)

@@ -86,7 +86,7 @@ class NeighbourRequests:
         return None
 
     async def put_shared(self, peer: PeerInfo, request: m.PutShared) -> m.UploadsFinished:
-        """Raises BadRequest."""
+        """Store and commit a batch of files from shared memory.  Raises BadRequest."""
         leader = self._leading()
         files = [file for sent in request.uploads if (file := _granted(leader, peer, sent))]
         if len(files) < len(request.uploads):
@@ -112,7 +112,10 @@ class NeighbourRequests:
     async def _store(
         self, servers: Sequence[INeighbour | None], memory: str, files: Sequence[SharedFile]
     ) -> list[tuple[m.DurableReplica, ...]]:
-        """For each file its replicas by position.  Nothing unless all are durable within PATIENCE."""
+        """
+        Store the files, and return each one's replicas by position.  Returns nothing unless all are durable within
+        PATIENCE.
+        """
         step = sum([file.length for file in files]) if files[0].granted.scheme else 0
         puts = [each.put_shared(_batch(files, at), memory, at * step) for at, each in enumerate(servers) if each]
         ended: Deferred[Sequence[m.ChunksWritten] | Failure | None] = Deferred()
@@ -120,7 +123,10 @@ class NeighbourRequests:
         timer = self._reactor.callLater(PATIENCE, ended.callback, None)
 
         def go_on(result: Sequence[m.ChunksWritten] | Failure) -> None:
-            """In a chunk server's turn of the reactor.  The timer brings the work back into this server's."""
+            """
+            Take the result, during a chunk server's turn of the reactor.  The timer brings the work back into this
+            server's.
+            """
             if isinstance(result, Failure) and not result.value.subFailure.check(DFSError):  # type: ignore[union-attr]
                 _log.failure("a put from shared memory failed", result)
             outcome.append(result)
@@ -139,7 +145,10 @@ class NeighbourRequests:
 
 
 def _granted(leader: Leader, peer: PeerInfo, sent: m.SharedUpload) -> SharedFile | None:
-    """None unless this leader granted the id to this writer, who has not named it before.  Raises BadRequest."""
+    """
+    Pair a sent file with its grant.  None unless this leader granted the id to this writer, who has not named it
+    before.  Raises BadRequest.
+    """
     reserved = granted_for(leader, sent.file_id, sent.name)
     granted = leader.reserved_ids.take_granted(sent.file_id, (peer.user, peer.incarnation))
     if reserved is None or granted is None:

@@ -90,7 +90,7 @@ class NodeRequests:
         )
 
     async def change_node(self, request: ChangeNode) -> NodeAnswer:
-        """Raises BadRequest where it is not possible."""
+        """Change the state of a chunk server.  Raises BadRequest where it is not possible."""
         leader = self._leading()
         await leader.run("table changes")  # so that the request is judged by the present state
         number, entry = self._find(leader, request)

@@ -34,7 +34,10 @@ class _Sender:
 
     @property
     def rank(self) -> tuple[bool, bool]:
-        """One that has been sending knows what was told, so it keeps its role under a new leader."""
+        """
+        The priority of this gateway as the sender.  One that has been sending knows what was told, so it keeps its role
+        under a new leader.
+        """
         return self.knows_heartbeats, bool(self.poll.deliveries)
 
     def failure(self, target: m.NotifyTarget) -> str:

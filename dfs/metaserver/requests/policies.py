@@ -49,7 +49,10 @@ class PolicyRequests:
         return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
-        """Raises BadRequest for too few disks or too little room, and VersionMismatch during an upgrade."""
+        """
+        Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little room, and VersionMismatch
+        during an upgrade.
+        """
         leader = self._leading()
         if request.policy is not None:
             self._check(leader, request.policy)

@@ -85,8 +85,11 @@ class ReservedRequests:
         return ()
 
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
-        """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an
-        older state: it could cover files that were forgotten, and its end would make them garbage (S16)."""
+        """
+        Take ``count`` reserved ids, or none at all.  No range is reserved before the inventories show that metadata was
+        not put back to an older state: it could cover files that were forgotten, and its end would make them garbage
+        (S16).
+        """
         config, reserved = self._services.config, leader.reserved_ids
         async with self._reserving:
             leader.check()
@@ -101,7 +104,10 @@ class ReservedRequests:
             return reserved.take(count, above, leader.now_ms())
 
     async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
-        """If this leader has not granted the id, inventories find what was written under it."""
+        """
+        Abort an upload with a reserved id.  If this leader has not granted the id, inventories find what was written
+        under it.
+        """
         leader = self._leading()
         command: commands.Command = request
         if reserved := granted_for(leader, request.file_id, request.name):

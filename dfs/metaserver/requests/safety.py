@@ -36,8 +36,10 @@ class SafetyRequests:
         return m.Safety(scheme, leader.write_quorum(copies), counted, self._services.config.lowers_quorum)
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
-        """Only labels that are new become a command, and only once all members are upgraded.  Asking a member that is
-        away whether it is would hold up the steward."""
+        """
+        Record a machine's report on its disks.  Only labels that are new become a command, and only once all members
+        are upgraded.  Asking a member that is away whether it is would hold up the steward.
+        """
         leader, roster = self._leading(), self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}

@@ -36,7 +36,7 @@ class Unfinished:
 
 
 async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
-    """All of them.  One is idle if nobody has written to it for the time of a lease."""
+    """Yield all unfinished uploads.  An upload is idle if nobody has written to it for the length of a lease."""
     look, leases, start = leader.services.database.look, leader.leases, 0
     busy: set[int] = set()  # multipart uploads of which a part is being written
     while rows := await look(space.uploads, start):
@@ -71,7 +71,7 @@ class SpaceCount:
         self._found, self._good_until = SpaceUse(), 0.0
 
     async def of(self, leader: Leader) -> SpaceUse:
-        """Raises DFSError."""
+        """What uses the cluster's space, from a count that is cached for a while.  Raises DFSError."""
         seconds = leader.services.seconds
         async with self._lock:
             if (began := seconds()) >= self._good_until:
@@ -127,7 +127,7 @@ def _stored(use: SpaceUse) -> int:
 
 
 def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
-    """Nothing is to be erased if uploads would be refused afterwards too."""
+    """Withdraw the suggested remedy if uploads would still be refused after it."""
     margins = Margins(leader.services.roster, leader.views(), None)
     quorum = min(leader.write_quorum(DEFAULT_COPIES), len(margins))
     if margins.could_help(use.frees, _stored(use), quorum):

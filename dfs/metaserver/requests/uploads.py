@@ -233,7 +233,7 @@ class UploadRequests:
     async def _policy(
         self, leader: Leader, upload: UploadRecord | commands.CreateUpload, offered: Scheme | None
     ) -> Policy | None:
-        """By which the writer is to code its chunks.  None if it offers no scheme, or another than its folder has."""
+        """The policy by which the writer should code its chunks.  None unless the writer offers the folder's scheme."""
         if offered is None:
             return None
         policy = await self._database.look(lambda store: policy_for_writer(Transaction.for_reading(store), upload))
@@ -292,12 +292,18 @@ def _signed(
 
 
 def _quorum(leader: Leader, upload: UploadRecord) -> int:
-    """For its next chunks.  That is more than its record says if disks are back since the quorum was lowered."""
+    """
+    The write quorum for an upload's next chunks.  That is more than its record says if disks are back since the quorum
+    was lowered.
+    """
     return max(upload.quorum, leader.write_quorum(upload.replication) if leader.services.config.lowers_quorum else 0)
 
 
 def check_receipts(keys: KeyRing, request: m.CommitShards) -> None:
-    """Raises BadRequest; Forbidden unless the server of each shard has signed what the writer says of it."""
+    """
+    Verify the receipts of a coded chunk.  Raises BadRequest; Forbidden unless the server of each shard has signed what
+    the writer says of it.
+    """
     chunk = request.chunk
     check_commit(chunk)
     if not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
@@ -308,7 +314,7 @@ def check_receipts(keys: KeyRing, request: m.CommitShards) -> None:
 
 
 def check_replication(replication: int) -> None:
-    """Raises BadRequest."""
+    """Raises BadRequest unless ``replication`` is from 1 to MAX_REPLICATION."""
     if not 1 <= replication <= MAX_REPLICATION:
         raise BadRequest(f"replication {replication} is not from 1 to {MAX_REPLICATION}")
 

@@ -140,7 +140,7 @@ def _loss(store: IKeyValueStore, file_id: int, file: FileRecord) -> Loss:
 
 
 def digest(value: object) -> bytes:
-    """Of numbers and texts, the same in every process."""
+    """A hash of a value made of numbers and strings, which is the same in every process."""
     return blake2b(repr(value).encode(), digest_size=16).digest()
 
 

@@ -72,7 +72,7 @@ def _spans(clocks: Clocks, present: int) -> list[Span]:
 
 
 def date_of(wall_ms: int) -> datetime:
-    """The same on every member, whatever its platform, and for any number."""
+    """Convert a wall time to a date in UTC.  The result is clamped, and is the same on every platform."""
     return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=min(wall_ms, LAST_DATE_MS))
 
 
@@ -115,8 +115,11 @@ def stamp_at(clocks: Clocks, wall_ms: int, present: int) -> int:
 
 
 def _without_corrected(spans: list[Span]) -> list[Span]:
-    """After a long outage the present clock no longer contradicts one that was ahead.  The clock that corrected it
-    still does, if that has run for longer and was not behind the first one."""
+    """
+    Drop the spans of clocks that were later corrected.  After a long outage the present clock no longer contradicts one
+    that was ahead.  The clock that corrected it still does, if that has run for longer and was not behind the first
+    one.
+    """
     by_offset = sorted(spans, key=lambda span: span.offset_ms)
     offsets = [span.offset_ms for span in by_offset]
     sums = [0, *accumulate(span.length_ms for span in by_offset)]
@@ -138,7 +141,10 @@ def _without_corrected(spans: list[Span]) -> list[Span]:
 
 
 def _add_correction(backs: list[tuple[int, int]], offset_ms: int, run_ms: int) -> None:
-    """One correction outdoes another if its offset is no higher and it has run at least as long."""
+    """
+    Add a clock correction to ``backs``, unless another outdoes it.  One correction outdoes another if its offset is no
+    higher and it has run at least as long.
+    """
     start = end = bisect_right(backs, (offset_ms, run_ms))
     if start and backs[start - 1][1] >= run_ms:
         return

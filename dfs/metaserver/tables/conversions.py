@@ -94,7 +94,7 @@ class Pieces:
 
 
 def pieces(store: IKeyValueStore, file_id: int, index: int) -> Pieces | None:
-    """None unless it is a chunk of a committed file."""
+    """The recorded pieces of a chunk, or None unless it belongs to a committed file."""
     file, chunk = schema.FILES.get(store, file_id), queries.chunk(store, file_id, index)
     if file is None or chunk is None or not chunk.committed:
         return None

@@ -34,12 +34,12 @@ def _is_for_names(rule: ExpiryRule) -> bool:
 
 
 def rules_for(expiry: Expiry, name: str) -> list[ExpiryRule]:
-    """Those by which a file or a version of this name may expire."""
+    """The rules by which a file or a version of this name may expire."""
     return [rule for rule in expiry.rules if name.startswith(rule.prefix) and _is_for_names(rule)]
 
 
 def common_prefix(expiry: Expiry) -> str | None:
-    """Of the rules for files and versions; None without any."""
+    """The common prefix of the rules for files and versions, or None if there are none."""
     prefixes = [rule.prefix for rule in expiry.rules if _is_for_names(rule)]
     return commonprefix(prefixes) if prefixes else None  # noqa: RUF071 - names, not paths
 
@@ -77,7 +77,7 @@ class Agenda:
 
 
 def agenda(store: IKeyValueStore) -> Agenda:
-    """It reads the record of each folder that has rules, and no file."""
+    """The expiry work that is pending.  It reads the record of each folder that has rules, and no file."""
     keeps_times, unscheduled, folders, start = Transaction.for_reading(store).has_level(6), [], [], ""
     while page := schema.EXPIRY.page(store, queries.MAX_PAGE, start=(start,)):
         for folder, record in page:
@@ -184,7 +184,7 @@ class VersionLook:
                 self.old.append((self.newer[0], None))
 
     def _judge(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
-        """Note when it expires, and return that.  One under a legal hold is looked at again when its lock changes."""
+        """Note and return when a version expires.  One under a legal hold is checked again when its lock changes."""
         due_ms, lock = max(0, since_ms + age_ms), version.info and version.info.spec and version.info.spec.lock
         if lock and version.info:
             if lock.legal_hold:
@@ -205,7 +205,7 @@ def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:
 
 
 def read_versions(store: IKeyValueStore, expiry: Expiry, looks: Sequence[VersionLook], now_ms: int) -> None:
-    """One page for each of the first looks that are not over, until about a page of versions was read."""
+    """Advance the unfinished looks by a page each, until about a page of versions has been read."""
     left = PAGE
     for look in (each for each in looks if not each.is_over):
         rank = look.rank

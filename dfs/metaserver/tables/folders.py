@@ -18,12 +18,12 @@ MAX_RENAMES = 64  # records of renames; the oldest that is over makes room
 
 
 def folder_properties(record: FolderRecord, marker: FileRecord | FileInfo | None) -> Properties:
-    """Those of its marker count until others are set: that is where released versions keep them."""
+    """A top folder's properties.  Until any are set, its marker's apply, because earlier releases keep them there."""
     return record.settings.properties or (marker.properties if marker else None) or Properties()
 
 
 def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
-    """Raises BadRequest."""
+    """Describe a top folder and its settings.  Raises BadRequest."""
     if folder != top_folder(folder):
         raise BadRequest(f"{folder!r} is not a top folder", hint=f"name {top_folder(folder + '/')!r}")
     record = schema.FOLDERS.get(store, folder) or FolderRecord()
@@ -48,7 +48,7 @@ def is_copied(store: IKeyValueStore) -> bool:
 
 
 def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
-    """Raises Unavailable until the files of an older version are counted."""
+    """A page of the usage of top folders.  Raises Unavailable until the files of an older version are counted."""
     if not is_counted(store):
         raise Unavailable("the files that were stored before the upgrade are still being counted", hint="ask later")
     pairs = schema.USAGE.scan(store, PAGE, prefix, after=token)
@@ -63,12 +63,12 @@ def _kept(past: PastUsage | None) -> PastUsage | None:
 
 
 def running_renames(store: IKeyValueStore) -> list[int]:
-    """Their numbers."""
+    """The numbers of the folder renames in progress."""
     return [number for number, record in schema.RENAMES.page(store, MAX_RENAMES) if record.progress.number]
 
 
 def rename_progress(store: IKeyValueStore, folder: str, number: int) -> FolderRename:
-    """Raises FileNotFound for a rename that is over and forgotten."""
+    """The progress of a folder rename.  Raises FileNotFound for a rename that is over and forgotten."""
     record = schema.RENAMES.get(store, number)
     if record is None or record.folder != folder:
         raise FileNotFound(f"{folder!r} is not being renamed any more", hint="`dfs ls` shows where its files are")

@@ -47,18 +47,23 @@ def getter(store: IKeyValueStore) -> Get:
 
 
 def present_stamp(head: Head) -> int:
-    """All changes so far have this stamp or a lower one, and all later ones a higher one."""
+    """
+    The stamp of the present moment.  All changes so far have this stamp or a lower one, and all later ones a higher
+    one.
+    """
     return max(head.stamp, head.time_ms * 1000 - 1)
 
 
 def floor_of(get: Get, folder: str, head: Head) -> int:
-    """From this stamp on every moment of the folder is exact.  The folder "" stands for all."""
+    """The stamp from which on every moment of the folder is exact.  The folder "" stands for all."""
     usage = get(schema.USAGE, folder)
     return max(head.first_stamp, head.highest_floor if not folder else usage.floor if usage else head.floor)
 
 
 def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEVER, time_ms: int = 0) -> m.Moment:
-    """Raises FileNotFound for an unknown snapshot, BadRequest, NotReady.
+    """
+    Resolve a time or a snapshot's label to a Moment.  Raises FileNotFound for an unknown snapshot, BadRequest,
+    NotReady.
 
     :param latest_ms: a later time lies in the future, unless the clock has shown it before.
     :param time_ms: cluster time, if it is later than that of the tables.  It only names the present moment.
@@ -252,7 +257,7 @@ def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -
 
 
 def versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:
-    """Those whose order is below a stamp, the newest first, each with its order."""
+    """Yield the versions of a name whose order is below the stamp ``below``, newest first, each with its order."""
     get = getter(store)
     if (present := queries.named_file(store, name)) and (file := present[1]).order < below:
         yield m.Version(name, file.past.version_id, True, file.last_change_ms, describe(*present, True)), file.order
@@ -304,7 +309,7 @@ def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m
 
 
 def _is_listed(store: IKeyValueStore, name: str, prefix: str) -> bool:
-    """By a scan, because only scans hide the names that a user may not list."""
+    """Whether a listing of ``prefix`` shows the name.  This scans, because only scans hide what a user may not list."""
     starts = (schema.NAMES.key(name), schema.VERSIONS.prefix(name))
     return bool(name) and name.startswith(prefix) and any(store.scan(start, start + b"\x01", 1) for start in starts)
 

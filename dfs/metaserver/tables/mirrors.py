@@ -26,7 +26,10 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
 
 
 def _oldest_change(store: IKeyValueStore, mirror: Mirror) -> tuple[int, int] | None:
-    """Its stamp and its wall time.  Where the feed does not reach back to the position, the position stands for it."""
+    """
+    The stamp and wall time of the oldest change that a mirror has not copied.  Where the feed does not reach back to
+    the position, the position stands for it.
+    """
     folder = mirror.folder
     feed_from = (schema.FOLDERS.get(store, folder) or FolderRecord()).feed_from
     if mirror.doubted == RESTORED or not mirror.position or mirror.position < feed_from:

@@ -29,18 +29,18 @@ def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
 
 
 def describe(upload_id: int, record: MultipartRecord) -> m.MultipartUpload:
-    """For clients."""
+    """Convert the record of a multipart upload to its message."""
     file = None if record.file is None else queries.describe(record.file_id, record.file, True)
     return m.MultipartUpload(record.name, upload_id, record.created_ms, record.replication, record.properties, file)
 
 
 def describe_part(number: int, part: PartRecord) -> m.Part:
-    """For clients."""
+    """Convert the record of a part to its message."""
     return m.Part(number, part.version, part.length, part.created_ms, part.properties)
 
 
 def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
-    """Raises UploadGone."""
+    """A page of the parts of a multipart upload.  Raises UploadGone."""
     upload_id, limit = request.upload_id, min(request.limit, MAX_PAGE)
     record = known(schema.MULTIPARTS.get(store, upload_id), request.name)
     start = schema.PARTS.key(upload_id, request.after + 1)
@@ -55,7 +55,7 @@ def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
 
 
 def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.MultipartPage:
-    """Those that are open."""
+    """A page of the open multipart uploads."""
     begin = schema.OPEN_MULTIPARTS.letter + request.prefix.encode()
     start = max(begin, schema.OPEN_MULTIPARTS.key(request.after, request.after_id) + b"\x00")
     pairs = store.scan(start, prefix_end(begin), MAX_PAGE + 1)
@@ -71,7 +71,7 @@ def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.Multipar
 
 
 def idle_uploads(store: IKeyValueStore, since_ms: int, limit: int) -> list[int]:
-    """Those that were last used at this cluster time or before, and those that ended and still hold parts."""
+    """The multipart uploads unused since the cluster time ``since_ms``, and ended ones that still hold parts."""
     pairs = store.scan(schema.MULTIPART_USE.key(0, 0), schema.MULTIPART_USE.key(since_ms + 1, 0), limit)
     return [schema.file_id_of(key) for key, _ in pairs]
 
@@ -119,7 +119,9 @@ def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
 
 
 def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Recipe | None:
-    """From this row on, or from the first that no stored recipe has; None for a plain file."""
+    """
+    A file's recipe from ``first_row`` on, or from the first row that no stored recipe has.  None for a plain file.
+    """
     file = queries.readable_file(store, file_id)
     info = m.FileInfo(*astuple(queries.describe(file_id, file, True), recurse=False)[:RECIPE_FIELDS])
     list_id = file.extents

@@ -41,7 +41,7 @@ class NameCodec:
 
     @staticmethod
     def decode(raw: bytes) -> NameRow:
-        """Raises Malformed."""
+        """Decode the row of a name.  Raises Malformed."""
         if len(raw) < 9:
             raise Malformed("the row of a name is cut")
         if raw[0] != (1 if len(raw) == 9 else 2):

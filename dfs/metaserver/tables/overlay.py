@@ -41,7 +41,7 @@ class _Walk:
         self._page: list[bytes] = []
 
     def changed(self, key: bytes) -> None:
-        """It was put (also by undoing a delete)."""
+        """Note that a key was put, or that its delete was undone."""
         heappush(self._fresh, key)
 
     def forgotten(self, key: bytes) -> None:
@@ -165,7 +165,7 @@ class Overlay:
         return sorted(key for key, value in {**dict(stored), **changed}.items() if value is not None)[:limit]
 
     def _changed_near(self, prefix: bytes) -> Iterable[bytes]:
-        """All keys changed so far that begin so: found once, kept from then on."""
+        """The changed keys with this prefix.  The index is built on first use, and maintained from then on."""
         if self._near is None:
             self._near = {}
             for key in self.changes:
@@ -173,7 +173,7 @@ class Overlay:
         return self._near.get(prefix, {})
 
     def mark(self) -> None:
-        """From here :meth:`roll_back` undoes."""
+        """Set the point to which :meth:`roll_back` returns."""
         self._undo.clear()
 
     def roll_back(self) -> None:

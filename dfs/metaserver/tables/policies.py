@@ -25,7 +25,10 @@ USUAL = Policy(Scheme.copies(DEFAULT_COPIES), DEFAULT_COPIES)
 
 
 def _safety(policy: Policy | None) -> tuple[int, int]:
-    """With equal parity, fewer pieces are safer: they can be spread over as many machines."""
+    """
+    A sort key by which safer policies are greater.  With equal parity, fewer pieces are safer: they can be spread over
+    as many machines.
+    """
     scheme = (policy or USUAL).scheme
     return scheme.parity, -scheme.data
 
@@ -39,7 +42,7 @@ def _safest(policies: Sequence[Policy]) -> Policy:
 
 
 class Policies:
-    """For one read or one command, during which no policy changes."""
+    """Looks up redundancy policies for one read or one command, during which none changes."""
 
     def __init__(self, state: Transaction) -> None:
         self._state = state
@@ -53,7 +56,7 @@ class Policies:
         return self._known[folder]
 
     def of_file(self, file_id: int, file: FileRecord) -> Policy | None:
-        """None if its chunks stay as they are."""
+        """The policy that applies to a file, or None if its chunks stay as they are."""
         policy, rebuild = self._followed(file_id, file), self._state.get(schema.REBUILD)
         if policy is None or rebuild is None or not rebuild.keeps_redundancy or file_id > rebuild.file_id:
             return policy
@@ -89,7 +92,7 @@ class Policies:
         return None if new == folders else new
 
     def joined(self, folders: tuple[str, ...], folder: str) -> tuple[str, ...]:
-        """At the limit, the folder with the weakest policy is left out."""
+        """``folders`` with ``folder`` added.  At the limit, the folder with the weakest policy is left out."""
         if folder in folders:
             return folders
         found = [*folders, folder]
@@ -109,7 +112,7 @@ class Policies:
         return content.state is FileState.CONTENT and references == holders == 1
 
     def is_fleeting(self, file: FileRecord) -> bool:
-        """Whether it is only the former name of a renamed file, and will end with its time in the trash."""
+        """Whether a record is only the former name of a renamed file, and will end with its time in the trash."""
         if file.state is not FileState.TRASHED or not file.past.is_stand_in:
             return False
         record = self._state.folder(file.name)

@@ -64,10 +64,10 @@ Key = tuple[int, int]  # of a chunk: file id, index
 
 
 class States(Protocol):
-    """Somebody's opinions of nodes, by number: a dict, or what forms them when they are asked for."""
+    """The states of nodes by number: a dict, or an object that computes them on demand."""
 
     def get(self, number: int, default: NodeState, /) -> NodeState:
-        """As a dict's."""
+        """The state of a node, with a default as in ``dict.get``."""
 
 
 @frozen
@@ -179,7 +179,7 @@ def garbage(store: IKeyValueStore, file_id: int) -> GarbageRecord | None:
 
 
 def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> FileInfo:
-    """For clients; its properties for those that asked for them, as older ones do not know them."""
+    """Convert a file's record to a FileInfo.  Properties are optional, because older clients do not know them."""
     past = file.past
     return FileInfo(  # by position, which is twice as quick
         file.name,
@@ -201,7 +201,7 @@ def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> F
 
 
 def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_properties: bool = False) -> FileInfo:
-    """Raises FileNotFound, BadRequest."""
+    """Look up a file by name or by id.  Raises FileNotFound, BadRequest."""
     if (name is None) == (file_id is None):
         raise BadRequest("exactly one of name and file id is needed")
     if name is not None:
@@ -223,8 +223,10 @@ def list_files(
     with_properties: bool = False,
     time: TimeLimit = NO_LIMIT,
 ) -> FilePage:
-    """In byte order of the names.  A name that is there throughout appears exactly once over all pages.  A folder costs
-    one scan at most, however many names lie below it."""
+    """
+    A page of files, in byte order of their names.  A name that is there throughout appears exactly once over all pages.
+    A folder costs one scan at most, however many names lie below it.
+    """
     check_limit(limit)
     begin, mark, room = schema.NAMES.prefix(prefix), delimiter.encode(), PageRoom(limit, time)
     end, ahead = prefix_end(begin), LEVEL_SCAN if mark else SCAN
@@ -276,7 +278,7 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
 
 
 def readable_file(store: IKeyValueStore, file_id: int) -> FileRecord:
-    """With a name, or waiting without one.  Raises FileNotFound."""
+    """The record of a committed file, whether or not it still has a name.  Raises FileNotFound."""
     file = schema.FILES.get(store, file_id)
     if file is None:
         raise FileNotFound(f"there is no file with id {file_id}")
@@ -414,7 +416,7 @@ def nodes_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> 
 
 
 def labels(store: IKeyValueStore) -> dict[str, DiskLabel]:
-    """By the name of the chunk server."""
+    """The disk labels, by the name of the chunk server."""
     return dict(schema.LABELS.page(store, MAX_CHUNK_SERVERS))
 
 
@@ -475,8 +477,10 @@ def replicas_page(
 
 
 def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
-    """None where there is nothing to heal: the chunk is not committed, the file has ended, or the piece does not belong
-    to the scheme in force."""
+    """
+    The replicas of a chunk or shard, for repair.  None where there is nothing to heal: the chunk is not committed, the
+    file has ended, or the piece does not belong to the scheme in force.
+    """
     record = whole = chunk(store, file_id, index)
     if is_shard(index):
         whole = chunk(store, file_id, chunk_of(index))

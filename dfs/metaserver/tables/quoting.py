@@ -21,7 +21,7 @@ _HIDDEN = re.compile(
 
 
 def quoted(name: str) -> str:
-    """As ``repr`` gives it for every letter that has long been known."""
+    """Quote a name like ``repr``, but independently of Python's Unicode version."""
     mark = '"' if "'" in name and '"' not in name else "'"
     body = _HIDDEN.sub(lambda found: found[0].encode("unicode_escape").decode("ascii"), name)
     return mark + (body.replace("'", "\\'") if mark == "'" else body) + mark

@@ -18,7 +18,7 @@ ENTRY = 128  # bytes that Python needs for a record, beside its key and value
 
 
 class NotRecent(Exception):
-    """Only the store can answer."""
+    """A query cannot be answered from the recent records in memory, and needs the store."""
 
 
 class Recent:

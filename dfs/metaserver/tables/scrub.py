@@ -53,7 +53,7 @@ def with_records(total: bytes, pairs: list[tuple[bytes, bytes]]) -> bytes:
 
 
 def check_sum(total: bytes, expected: bytes) -> None:
-    """Raises StoreCorrupt."""
+    """Raises StoreCorrupt unless the sum over the records equals the state hash."""
     if total != expected:
         raise StoreCorrupt("the records of the tables do not add up to their hash")
 
@@ -105,7 +105,7 @@ class Scrub:
         self.position, self._total = b"", EMPTY
 
     def follow(self, originals: Mapping[bytes, bytes | None], changes: Mapping[bytes, bytes | None]) -> None:
-        """These changes were applied."""
+        """Update the running sum for changes to keys that the scrub has already passed."""
         if position := self.position:
             passed = {key: value for key, value in changes.items() if key < position and key != schema.HEAD.letter}
             self._total, self._is_saved = updated(self._total, originals, passed), False

@@ -31,7 +31,7 @@ class FolderPast:
 
 
 def folder_pasts(store: IKeyValueStore, start: str) -> tuple[list[FolderPast], str | None]:
-    """Of the folders from ``start`` on that have a past, and the folder at which the next page begins."""
+    """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""
     rows, found = schema.USAGE.page(store, PAGE + 1, start=(start,)), []
     for folder, usage in rows[:PAGE]:
         if usage.past is not None:
@@ -66,7 +66,7 @@ def parts_length(store: IKeyValueStore, upload_id: int, start: int) -> tuple[int
 
 
 def scheme_for(store: IKeyValueStore, name: str) -> Scheme:
-    """That of the name's top folder, or else the cluster's."""
+    """The scheme of a name's top folder, or else the cluster's default."""
     state = Transaction.for_reading(store)
     policy = state.folder(name).settings.policy or state.folder("").settings.policy
     return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)

@@ -83,8 +83,10 @@ class _Page:
         self._left -= 1
 
     def _has_ended(self, file: FileRecord) -> bool:
-        """Whether it had a name, and is now only the content of other files.  If a composed file has that name, as
-        after an append, it is taken for a part of that one."""
+        """
+        Whether a file once had a name, and is now only the content of other files.  If a composed file has that name,
+        as after an append, it is taken for a part of that one.
+        """
         if file.state is not FileState.CONTENT or not file.since:
             return False
         file_id = queries.named(self._store, file.name)

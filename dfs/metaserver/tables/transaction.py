@@ -81,7 +81,7 @@ class FileStored:
 
 @frozen
 class FileEnded:
-    """There is new garbage."""
+    """A file has ended, so its chunks are garbage."""
 
     file_id: int
 
@@ -140,7 +140,10 @@ class Transaction:
 
     @classmethod
     def for_reading(cls, store: IKeyValueStore) -> Transaction:
-        """For asking a rule beforehand, once an entry was applied.  Nothing of it reaches the store."""
+        """
+        A transaction for trying a rule before proposing it.  At least one entry must have been applied.  Nothing of it
+        reaches the store.
+        """
         head = schema.HEAD.get(store)
         assert head is not None
         return cls(Overlay(store), head)
@@ -226,7 +229,7 @@ class Transaction:
         return None if row is None else row.number
 
     def put_file(self, file_id: int, file: FileRecord | None) -> None:
-        """With its copy in the row of its name, if it has that name."""
+        """Store a file's record, and update the copy in its name's row if it has that name."""
         if file is not None and not file.ends_ms and self.name(file.name) == file_id:
             self.put_named_file(file_id, file)
         else:
@@ -254,7 +257,7 @@ class Transaction:
         return self._folder
 
     def default_policy(self) -> Policy | None:
-        """That of the folders which have none of their own."""
+        """The policy of the folders that have none of their own."""
         if self._default is None:
             self._default = self.get(schema.FOLDERS, "") or _NO_SETTINGS
         return self._default.settings.policy
@@ -271,7 +274,7 @@ class Transaction:
         return self.get(schema.EXTENT_LISTS, extents) or ExtentList(0, 0, 0)
 
     def put_multipart(self, upload_id: int, record: MultipartRecord | None) -> None:
-        """With its entries by name and by last use."""
+        """Store a multipart upload's record, and update the indexes by name and by last use."""
         for each, mark in ((self.get(schema.MULTIPARTS, upload_id), None), (record, MARK)):
             if each is not None:
                 self.put(schema.MULTIPART_USE, each.active_ms, upload_id, mark)
@@ -287,7 +290,7 @@ class Transaction:
         return self.get(schema.REPLICAS, node, file_id, index)
 
     def put_replica(self, node: int, file_id: int, index: int, record: ReplicaRecord) -> None:
-        """Record it and count it at its node (once)."""
+        """Record a replica, and count it at its node exactly once."""
         former = self.replica(node, file_id, index)
         if former == record:
             return
@@ -298,7 +301,7 @@ class Transaction:
             self.count_replicas(node, 0, record.length - former.length, record.number)
 
     def remove_replica(self, node: int, file_id: int, index: int) -> bool:
-        """Whether it was recorded."""
+        """Remove a replica's record.  Returns whether there was one."""
         former = self.replica(node, file_id, index)
         if former is None:
             return False
@@ -342,8 +345,10 @@ class Transaction:
         return self.get(schema.NODE_ADMIN, number) or NodeAdminRecord()
 
     def disturb(self, nodes: tuple[int, ...]) -> None:
-        """A chunk that these nodes hold changed its replicas: whoever found one of them drained must look again.  One
-        that was drained already is draining anew."""
+        """
+        Invalidate the drain checks of these nodes, because a chunk that they hold has changed its replicas.  A drained
+        node becomes draining again.
+        """
         for number in nodes:
             record = self.node(number)
             if record is None or record.standing not in (Standing.DRAINING, Standing.DRAINED):

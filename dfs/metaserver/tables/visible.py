@@ -16,7 +16,7 @@ Found = TypeVar("Found")
 
 
 def by_name(store: IKeyValueStore, needs: list[Need]) -> tuple[list[Need], set[int]]:
-    """The same needs with names in place of file ids, and the ids that no name stands for."""
+    """Resolve the file ids in ``needs`` to names.  Also returns the ids that have no name."""
     unknown: set[int] = set()
     found: list[Need] = []
     for need in needs:
@@ -84,7 +84,7 @@ class _Visible:
 
 
 class _Without:
-    """The same two calls, for all names but those with these prefixes."""
+    """A view of the store that hides the names with these prefixes."""
 
     def __init__(self, store: IKeyValueStore, prefixes: list[bytes]) -> None:
         self._store, self.get, self._prefixes = store, store.get, sorted(prefixes)

@@ -18,7 +18,7 @@ NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
 
 
 def conversions_walk(state: Transaction) -> WalkRecord | None:
-    """None while some member is too old to keep places and marks."""
+    """The record of the walk for conversions.  None while some member is too old to keep places and marks."""
     return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(6) else None
 
 

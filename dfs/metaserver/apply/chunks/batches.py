@@ -58,7 +58,7 @@ STEADY = (Standing.ALIVE, Standing.MAINTENANCE)
 
 
 def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
-    """Begin them; the grants are signed by who answers."""
+    """Begin a batch of uploads.  The request handler signs the grants."""
 
     def one(part: NewUpload) -> GrantedUpload:
         if part.size > MAX_SMALL:
@@ -95,7 +95,7 @@ def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOu
 
 
 def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
-    """End them."""
+    """Delete a batch of files, each independently."""
     outcomes = [DeletedFile(*_alone(state, partial(trash.remove, state, at.name, at.file_id))) for at in command.files]
     return FilesDeleted(tuple(outcomes))
 
@@ -123,7 +123,7 @@ def _finish(state: Transaction, item: ChunkCommit | CodedCommit, wall_ms: int) -
 
 
 def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, Refusal | None]:
-    """One part: what it did, or why it did nothing."""
+    """Apply one item of a batch, and roll it back if it fails.  Returns (result, refusal)."""
     state.begin(state.index)
     try:
         return rule(), None

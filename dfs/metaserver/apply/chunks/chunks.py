@@ -72,7 +72,7 @@ def _commit_first(
 
 
 def count_commit(state: Transaction, file_id: int, index: int, length: int, upload: UploadRecord) -> None:
-    """One more chunk of the upload is committed."""
+    """Count one more committed chunk of an upload."""
     extent = max(upload.extent, index + 1)
     state.put_upload(file_id, evolve(upload, count=upload.count + 1, bytes=upload.bytes + length, extent=extent))
     state.head.chunks += 1
@@ -222,7 +222,9 @@ def _note_tried(state: Transaction, item: ChunkCommit, chunk: ChunkRecord) -> No
 
 
 def tried_with(tried: tuple[int, ...], node: int) -> tuple[int, ...]:
-    """One more node that may hold bytes; at the limit the oldest is forgotten (its bytes stay there, unlisted)."""
+    """
+    Add a node to those that may hold a chunk's bytes.  At the limit the oldest is forgotten; its bytes stay, unlisted.
+    """
     return tried if node in tried else (*tried, node)[-MAX_NODES_OF_A_CHUNK:]
 
 

@@ -41,7 +41,7 @@ def is_begun(store: IKeyValueStore) -> bool:
 
 
 def begin(state: Transaction, command: BeginHistory) -> Changed:
-    """Once, before anything is issued; later it changes nothing."""
+    """Initialise a new cluster.  Once anything has been issued, this changes nothing."""
     head = state.head
     if not (1 <= command.incarnation <= INCARNATIONS and 1 <= command.history <= HISTORIES):
         raise BadRequest("an incarnation or a number of a history is out of range")

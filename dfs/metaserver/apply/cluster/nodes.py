@@ -135,7 +135,7 @@ def _join(state: Transaction, command: RegisterNode) -> NodeRegistered:
 
 
 def died(state: Transaction, command: NodeDied) -> Changed:
-    """One whose silence was announced is not dead before its time."""
+    """Record a node as dead, unless its maintenance is still running."""
     record = _node(state, command.node)
     if record.standing == Standing.MAINTENANCE and state.life(command.node).until_ms > state.head.time_ms:
         return Changed(0)
@@ -155,7 +155,7 @@ def _return(state: Transaction, node: int) -> Changed:
 
 
 def returned(state: Transaction, command: NodeReturned) -> Changed:
-    """Its name may have gone to another folder meanwhile: then it must register, and be refused, first."""
+    """Record a dead node as alive again.  Raises Forbidden if its name now belongs to another folder."""
     record = state.node(command.node)
     if record is not None and state.number(schema.NODE_NAMES, record.name) != command.node:
         raise Forbidden(f"the name {quoted(record.name)} belongs to another folder now")
@@ -252,7 +252,7 @@ def remove(state: Transaction, command: RemoveNode) -> Changed:
 
 
 def forget_replicas(state: Transaction, command: ForgetReplicas) -> Changed:
-    """Each is judged alone: as many others as wanted stay, or the file has ended."""
+    """Forget replicas of a node that is being removed: each only if enough others remain, or its file has ended."""
     _check_removing(state, command.node)
     count = 0
     for place in command.places:
@@ -305,7 +305,9 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
 
 
 def label(state: Transaction, command: LabelDisks) -> Done:
-    """Only a chunk server that exists gets a label, so the table is no larger than that of the nodes."""
+    """
+    Store disk labels.  Only a chunk server that exists gets a label, so the table is no larger than that of the nodes.
+    """
     for each in command.labels:
         if state.has(schema.NODE_NAMES, each.name):
             state.put(schema.LABELS, each.name, each)

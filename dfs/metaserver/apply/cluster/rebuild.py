@@ -47,7 +47,7 @@ NOBODY = Operation(bytes(16), 0, 0)
 
 
 def begin(state: Transaction, command: BeginRebuild) -> Changed:
-    """Once, before anything was issued; said again it changes nothing."""
+    """Begin a rebuild, before anything has been issued.  Repeating it changes nothing."""
     if state.get(schema.REBUILD) is not None:
         return Changed(0)
     head = state.head
@@ -127,7 +127,7 @@ def _begun(state: Transaction) -> RebuildRecord:
 
 
 def _check(command: RecoverFile, rebuild: RebuildRecord) -> None:
-    """Raises BadRequest."""
+    """Validate a recovered file.  Raises BadRequest."""
     check_name(command.name)
     check_shape(command.size, command.chunk_size, command.replication, 1)
     highest = max((chunk.generation for chunk in command.chunks), default=0)
@@ -235,7 +235,10 @@ def _content(state: Transaction, file_id: int) -> FileRecord:
 
 
 def _put_rows(state: Transaction, recipe: Recipe) -> int:
-    """Those that the list lacks; how many.  Raises BadRequest where the others differ."""
+    """
+    Add the rows of a recipe that the extent list lacks, and return their count.  Raises BadRequest if existing rows
+    differ.
+    """
     record = state.extent_list(recipe.extents)
     if not recipe.extents or recipe.first_row > record.rows:
         raise BadRequest("recipes are recovered in the order of their rows")

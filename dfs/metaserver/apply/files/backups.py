@@ -16,7 +16,7 @@ UNCHECKED = 2
 
 
 def stored(state: Transaction, file_id: int, is_recovered: bool) -> None:
-    """Its upload is committed, or a rebuild has found it."""
+    """Record a backup whose upload was committed, or that a rebuild has found."""
     state.put(schema.BACKUPS, file_id, BackupRecord(None, is_recovered))
     extents.refer(state, file_id, 1)
     _end(state, _ids(state, counting=False)[:-UNCHECKED])

@@ -43,7 +43,9 @@ def set_expiry(state: Transaction, command: SetExpiry) -> Done:
 
 
 def expire(state: Transaction, command: ExpireFiles) -> Changed:
-    """Each file is judged again, since it or the rules may have changed after the leader looked."""
+    """
+    Delete expired files.  Each file is judged again, since it or the rules may have changed after the leader looked.
+    """
     record = state.get(schema.EXPIRY, command.folder)
     if record is None:
         return Changed(0)

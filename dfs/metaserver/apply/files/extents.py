@@ -97,14 +97,14 @@ def find_source(state: Transaction, source: Source) -> tuple[int, FileRecord, in
 
 
 def new_list(state: Transaction, parts: int = 0) -> int:
-    """An empty one, which the caller holds."""
+    """Create an empty extent list, held by the caller."""
     extents = new_id(state)
     state.put(schema.EXTENT_LISTS, extents, ExtentList(1, 0, 0, parts))
     return extents
 
 
 def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -> bytes:
-    """To the end of a list; the digest of the file that shows it, given that of the rows before."""
+    """Append rows to an extent list.  Returns the file's new digest, given the ``digest`` of the earlier rows."""
     record = state.extent_list(extents)
     for number, row in enumerate(rows, record.rows):
         content = state.file(row.content)
@@ -118,7 +118,7 @@ def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -
 
 
 def hold(state: Transaction, extents: int, step: int) -> None:
-    """One file or upload more, or less, needs the list.  Without any it is taken apart."""
+    """Change an extent list's reference count by ``step``.  At zero the list is queued for removal."""
     record = state.extent_list(extents)
     state.put(schema.EXTENT_LISTS, extents, evolve(record, holders=record.holders + step))
     if not record.holders + step:
@@ -128,7 +128,7 @@ def hold(state: Transaction, extents: int, step: int) -> None:
 
 
 def refer(state: Transaction, content: int, step: int) -> None:
-    """One row or part more, or less, needs the content.  Without any it is garbage, unless it is a file itself."""
+    """Change the reference count of content by ``step``.  At zero it is garbage, unless it is a file itself."""
     count = (state.number(schema.REFERENCES, content) or 0) + step
     state.put(schema.REFERENCES, content, NumberRecord(count) if count else None)
     if not count and (file := state.file(content)) is not None and file.state is FileState.CONTENT:
@@ -175,7 +175,7 @@ def compose(state: Transaction, sources: tuple[Source, ...], target: tuple[int, 
 
 
 def keep_part(state: Transaction, name: str, key: PartKey, part: PartRecord) -> None:
-    """In place of the part that has its number.  Raises UploadGone."""
+    """Store a part, replacing any part with the same number.  Raises UploadGone."""
     open_multipart(state, name, key.owner)
     _put_part(state, key.owner, key.number, part)
 
@@ -192,7 +192,7 @@ def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> No
 
 
 def record_rows(state: Transaction, extents: int, end: int, content: int) -> None:
-    """With this recipe, chunk servers have the first ``end`` rows of the list."""
+    """Record a stored recipe, with which chunk servers have the first ``end`` rows of the list."""
     state.put(schema.EXTENT_LISTS, extents, evolve(state.extent_list(extents), recorded=end))
     hold_recipe(state, extents, end - 1, content)
 
@@ -240,7 +240,7 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def _mark_garbage(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """Nothing shows these bytes any more: the chunks are garbage."""
+    """Delete the record of content that nothing refers to, and mark its chunks as garbage."""
     state.put_file(file_id, None)
     if state.has(schema.FOLLOWED, file_id):
         state.put(schema.FOLLOWED, file_id, None)

@@ -17,7 +17,7 @@ MOST_POSITION = 1 << 63
 
 
 def note(state: Transaction, name: str, kind: ChangeKind, version_id: int, file: FileRecord | None = None) -> None:
-    """Of several steps that one change takes at one name, the last one stays."""
+    """Add a change to the folder's feed.  If one command changes a name several times, the last change is kept."""
     record = state.folder(name)
     if not record.settings.history.feed:
         return

@@ -25,7 +25,9 @@ def check_top_folder(folder: str) -> None:
 
 
 def has_content(state: Transaction, folder: str) -> bool:
-    """Whether it holds more than its marker.  A file that has the marker's name and holds bytes counts as content."""
+    """
+    Whether a folder holds more than its marker.  A file that has the marker's name and holds bytes counts as content.
+    """
     return any(name != folder or named_file(state, name)[1].size for name in state.names(folder, "", 2))
 
 

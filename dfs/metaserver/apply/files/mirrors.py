@@ -48,7 +48,10 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 
 
 def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
-    """Nothing is confirmed in advance by accident: it would still hold on the day of a mistake."""
+    """
+    Confirm the deletes that a mirror holds back.  Nothing is confirmed in advance by accident: it would still hold on
+    the day of a mistake.
+    """
     mirror = _named(state, command.name)
     if mirror.doubted == RESTORED:
         if command.count:  # the admin was shown deletes, and not that newer files at the target would be replaced

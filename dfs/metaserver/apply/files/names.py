@@ -32,7 +32,7 @@ def is_fenced(state: Transaction, fence: int | None) -> bool:
 
 
 def check_fence(state: Transaction, fence: int) -> None:
-    """Raises Fenced."""
+    """Raises Fenced if the writer's fence file was deleted or replaced."""
     if is_fenced(state, fence):
         raise Fenced("the file that allowed this writer to make changes was deleted or replaced")
 
@@ -96,7 +96,7 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
 
 
 def vacate(state: Transaction, name: str, file: FileRecord | None, coming: Provenance | None = None) -> Version:
-    """No file has the name any more.  Returns the delete marker that a folder with versions gets for it."""
+    """Record that a name no longer has a file.  Returns the delete marker that a folder with versions gets for it."""
     marker = versions.mark_deleted(state, name, max(state.wall_ms(), _last_change(state, file) if file else 0), coming)
     feed.note(state, name, ChangeKind.DELETED, marker.version_id)
     due.changed(state, name, None)
@@ -190,7 +190,7 @@ def _lineage(file: FileRecord, stand_in: int) -> History | None:
 
 
 def _restored(state: Transaction, file: FileRecord) -> FileRecord:
-    """Its age begins anew, or the rule of expiry that deleted it would do so again."""
+    """Restart the age of a restored file, or the expiry rule that deleted it would do so again."""
     return evolve(file, restored_ms=state.wall_ms()) if state.has_level(6) else file
 
 

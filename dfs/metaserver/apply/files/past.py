@@ -47,7 +47,7 @@ MAX_CHAIN = 64  # stand-ins that are purged together with their file
 
 
 def check_countable(state: Transaction, size: int) -> None:
-    """Before a file is made that shares bytes.  Raises BadRequest."""
+    """Raises BadRequest if a new file that shares ``size`` bytes would overflow the byte counters."""
     if state.head.file_bytes + state.head.waiting_bytes + state.head.held_bytes + size > MOST_SHOWN:
         raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
 
@@ -59,7 +59,9 @@ def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool, i
 
 
 def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """Its holder lets go of it.  An erased version goes to the trash, where it can be seen like any deleted file."""
+    """
+    Release a file from its holder.  An erased version goes to the trash, where it can be seen like any deleted file.
+    """
     _hold(state, file_id, file, -1)
     if was_version := file.past.holder is Holder.VERSION:
         file = evolve(file, history=evolve(file.past, is_stand_in=False))

@@ -14,7 +14,7 @@ from dfs.protocol.values import LAST_DATE_MS, FileSpec, Provenance
 
 
 def check(state: Transaction, given: Provenance) -> None:
-    """Raises BadRequest."""
+    """Validate the provenance of an imported file.  Raises BadRequest."""
     if not state.has_level(6):
         raise BadRequest("a file's time cannot be set yet", hint="upgrade all metadata servers")
     if not 0 < given.time_ms <= LAST_DATE_MS:
@@ -43,7 +43,10 @@ def without(file: FileRecord) -> FileRecord:
 
 
 def amended(file: FileRecord, by_import: bool) -> FileRecord:
-    """Its tags or its lock were changed.  An import must not take back what somebody else has set."""
+    """
+    Note whether a file's tags or lock were last changed by an import or by a user.  An import must not take back what
+    somebody else has set.
+    """
     return _with(file, evolve(file.provenance, is_amended=not by_import)) if file.provenance else file
 
 

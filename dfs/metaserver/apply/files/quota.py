@@ -16,7 +16,7 @@ from dfs.protocol.messages.folders import PastUsage, top_folder
 
 
 def check_top(folder: str) -> None:
-    """Raises BadRequest."""
+    """Raises BadRequest unless ``folder`` is a top folder."""
     if folder != top_folder(folder):
         raise BadRequest(f"{quoted(folder)} is not a top folder", hint=f"name {quoted(top_folder(folder + '/'))}")
 
@@ -43,7 +43,7 @@ def count_past(state: Transaction, folder: str, **steps: int) -> None:
 
 
 def has_versions(state: Transaction, folder: str) -> bool:
-    """Whether it is a top folder with older versions or delete markers."""
+    """Whether a top folder has noncurrent versions or delete markers."""
     past = usage(state, folder).past
     return past is not None and past.versions > 0
 
@@ -71,7 +71,7 @@ def fits(state: Transaction, name: str, size: int) -> bool:
 
 
 def check(state: Transaction, name: str, size: int) -> None:
-    """Raises QuotaExceeded unless so many more bytes fit."""
+    """Raises QuotaExceeded unless ``size`` more bytes fit the quota of the name's top folder."""
     if not fits(state, name, size):
         used = usage(state, top_folder(name))
         total = _counted_bytes(used) + size

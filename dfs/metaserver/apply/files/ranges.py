@@ -73,7 +73,10 @@ def _drop_oldest(state: Transaction) -> None:
 
 
 def unused(state: Transaction, file_id: int, generation: int | None = None) -> Unused | None:
-    """None for an id that was used, or was not reserved (with this generation)."""
+    """
+    The state of a reserved id that has not been used.  None for an id that was used, or was not reserved (with this
+    generation).
+    """
     first, at = place_of(file_id)
     still_open = state.get(schema.OPEN_RANGES, first)
     record = still_open or state.get(schema.CLOSED_RANGES, first)
@@ -96,7 +99,7 @@ def use(state: Transaction, file_id: int, generation: int) -> bool:
 
 
 def generation_of(state: Transaction, file_id: int) -> int:
-    """Of an id that is :func:`unused`."""
+    """The generation that was reserved with an :func:`unused` id."""
     first, at = place_of(file_id)
     record = state.get(schema.OPEN_RANGES, first) or state.get(schema.CLOSED_RANGES, first)
     assert record is not None

@@ -49,7 +49,7 @@ def _overlap(one: str, other: str) -> bool:
 
 
 def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
-    """Begin it and take the first step, which is the only one for a small folder."""
+    """Begin a folder rename and take its first step, which for a small folder is the only one."""
     folder, target = command.folder, command.target
     check_folder(folder)
     check_folder(target)

@@ -202,7 +202,7 @@ def is_due(state: Transaction, folder: str) -> bool:
 
 
 def tend(state: Transaction, command: TendHistory) -> Changed:
-    """One step of all that time asks of a folder's past."""
+    """Run one step of the upkeep of a folder's history: take scheduled snapshots, trim the feed, release old files."""
     folder = command.folder
     check_top_folder(folder)
     if _is_scheduled(state, state.folder(folder)):

@@ -26,7 +26,10 @@ def delete(state: Transaction, command: DeleteFile) -> FileInfo:
 
 
 def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInfo:
-    """By its id this also ends an upload, or purges a file from the trash.  The chunks follow in bounded commands."""
+    """
+    Delete a file.  By its id this also ends an upload, or purges a file from the trash.  The chunks follow in bounded
+    commands.
+    """
     if (name is None) == (file_id is None):
         raise BadRequest("exactly one of name and file id is needed")
     file_id = file_id if name is None else named_file(state, name)[0]
@@ -95,7 +98,10 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
 
 
 def restore(state: Transaction, command: RestoreFile) -> FileInfo:
-    """It gets its name again, or another one.  A deleted version loses its marker instead of counting twice."""
+    """
+    Restore a deleted file, under its former name or another.  A deleted version loses its marker instead of counting
+    twice.
+    """
     file = state.file(command.file_id)
     if file is None or file.state not in (FileState.TRASHED, FileState.HELD):
         raise FileNotFound(f"no deleted file has the id {command.file_id}", hint="`dfs trash list` shows them")

@@ -72,7 +72,7 @@ RECOVERED = 0  # the epoch of an upload that a rebuild fills: it has no writer, 
 
 
 def check_shape(size: int | None, chunk_size: int, replication: int, quorum: int) -> None:
-    """Raises BadRequest."""
+    """Validate an upload's size, chunk size, replication and quorum.  Raises BadRequest."""
     if not MIN_CHUNK_SIZE <= chunk_size <= MAX_CHUNK_SIZE or chunk_size % PIECE:
         raise BadRequest(
             f"chunk size {chunk_size} is not a multiple of {PIECE} from {MIN_CHUNK_SIZE} to {MAX_CHUNK_SIZE}"
@@ -86,7 +86,7 @@ def check_shape(size: int | None, chunk_size: int, replication: int, quorum: int
 
 
 def new_id(state: Transaction) -> int:
-    """Of a file, or of a list of extents; never issued before, nor again."""
+    """Issue an id for a file or an extent list.  Ids are never reused."""
     head = state.head
     head.file_counter += 1
     if head.file_counter <= head.reserved:
@@ -153,7 +153,10 @@ def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRe
 
 
 def is_backup(state: Transaction, part: PartKey) -> bool:
-    """Before level 6 it is a part of a multipart upload that does not exist."""
+    """
+    Whether the part key marks a metadata backup.  Before level 6 it is a part of a multipart upload that does not
+    exist.
+    """
     return part == BACKUP_PART and state.has_level(6)
 
 
@@ -213,8 +216,10 @@ def allocate_range(
     state: Transaction, file_id: int, upload: UploadRecord, first: int, proposed: Sequence[Nodes],
     striped: Striped | None = None,
 ) -> tuple[Placement, ...]:
-    """One placement an index; fewer where the size is known and ends before.  What is allocated in this epoch or
-    committed is answered as it is."""
+    """
+    Allocate a placement for each index from ``first`` on, stopping at the end of a file of known size.  What is
+    allocated in this epoch or committed is answered as it is.
+    """
     end = first + len(proposed)
     if upload.size is not None:
         end = min(end, -(-upload.size // upload.chunk_size))
@@ -291,7 +296,10 @@ def replace(state: Transaction, command: ReplaceChunk) -> Placements:
 
 
 def lower_quorum(state: Transaction, command: LowerQuorum) -> Changed:
-    """It never rises, because chunks that are on their way were granted with the lower one."""
+    """
+    Lower an upload's write quorum.  It never rises, because chunks that are on their way were granted with the lower
+    one.
+    """
     upload = state.upload(command.file_id)
     if upload is None or not 1 <= command.quorum < upload.quorum:
         return Changed(0)
@@ -306,7 +314,7 @@ def abort(state: Transaction, command: AbortUpload) -> Done:
 
 
 def expire(state: Transaction, command: ExpireUpload) -> Changed:
-    """Of an upload that was resumed since the proposal nothing is taken."""
+    """End an expired upload, unless it was resumed since the command was proposed."""
     upload = state.upload(command.file_id)
     if upload is None or upload.epoch != command.epoch or upload.epoch == RECOVERED:
         return Changed(0)
@@ -315,7 +323,7 @@ def expire(state: Transaction, command: ExpireUpload) -> Changed:
 
 
 def end_upload(state: Transaction, file_id: int) -> None:
-    """One record moves; its chunks go later, in bounded commands."""
+    """Turn an upload into garbage.  Its chunks are removed later, in bounded commands."""
     if state.upload(file_id) is None:
         raise FileNotFound("there is no such upload")
     state.put_upload(file_id, None)

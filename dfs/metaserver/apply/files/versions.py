@@ -34,7 +34,9 @@ def outlives(state: Transaction, file: FileRecord, coming: Provenance | None = N
 
 
 def _next_id(state: Transaction, name: str, coming: Provenance | None) -> int:
-    """While versioning is suspended, what comes next replaces the null version."""
+    """
+    The version id for a name's next version.  While versioning is suspended, what comes next replaces the null version.
+    """
     versioning = mode(state, name, coming)
     if versioning is Versioning.SUSPENDED and state.has(NULL_VERSIONS, name):
         drop(state, name, 0)
@@ -57,7 +59,7 @@ def mark_deleted(state: Transaction, name: str, wall_ms: int, coming: Provenance
 
 
 def find(state: Transaction, name: str, version_id: int) -> Version:
-    """Raises FileNotFound."""
+    """Look up a version of a name.  Raises FileNotFound."""
     order, row = find_version(state.get, name, version_id)
     newest = None if state.name(name) else state.first(VERSIONS, name + "\0")
     is_latest = newest == (name, NEVER - order) or row.file_id == state.name(name)
