@@ -31,5 +31,8 @@ class ClusterClock:
         return self._told_ms + min(int((now - self._at) * 1000), MAX_FREE_RUN_MS)
 
     def latest_ms(self, now: float) -> int:
-        """What it is if a leader went on without us: tickets end by this, also on a server that hears no revocation."""
+        """
+        The latest that cluster time can be, if a leader went on without us.  Tickets expire by this, even on a server
+        that hears no revocation.
+        """
         return self._told_ms + int((now - self._at) * 1000) if self.known else 0

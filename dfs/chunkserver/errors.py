@@ -27,7 +27,9 @@ def dfs_error(error: DiskError, node: str) -> DFSError:
 
 
 class CorruptPiece(ReplicaCorrupt):
-    """On the wire a ReplicaCorrupt.  ``offset`` is that of the first bad piece."""
+    """
+    A piece of a replica failed its checksum.  It is sent as ReplicaCorrupt.  ``offset`` is that of the first bad piece.
+    """
 
     def __init__(self, message: str, offset: int) -> None:
         super().__init__(message)

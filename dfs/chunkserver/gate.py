@@ -49,12 +49,12 @@ class Gate:
             connection.abort()
 
     def secret_of(self, ticket: Claim) -> bytes:
-        """For Hello."""
+        """Check a ticket, and return the secret that its holder must prove in Hello."""
         self._check_ticket(ticket)
         return self._keys.secret_of(ticket)
 
     def check_connection(self, connection: IConnection) -> None:
-        """Before each request.  A connection does not outlive its ticket."""
+        """Authorise a connection before each request.  A connection does not outlive its ticket."""
         peer = connection.peer
         if not peer.trusted and peer.claim is not None:
             try:
@@ -70,7 +70,7 @@ class Gate:
             self._check_read(peer.claim, file_id, grant)
 
     def check_local_read(self, question: Question, uid: int) -> None:
-        """On the UNIX socket, from a process of this user of the machine."""
+        """Authorise a short-circuit read that the local user ``uid`` sent over the UNIX socket."""
         proof = question.proof
         if proof is None:
             self._check_read(None, question.ref.file_id, None)

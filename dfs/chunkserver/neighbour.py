@@ -42,7 +42,10 @@ BELOW_ROOT = 128  # bytes that the path of a replica has at most beyond that of 
 
 
 class CopyBatchPayload(BatchPayload):
-    """One copy of each file.  As over sockets, the first target compares the SHA-256 and keeps the bytes cached."""
+    """
+    A batch from shared memory, of which this server stores one copy of each file.  As over sockets, the first target
+    compares the SHA-256 and keeps the bytes cached.
+    """
 
     def __init__(self, services: PutServices, request: PutChunks) -> None:
         self._copies = request
@@ -68,10 +71,10 @@ class EndedStream:
     missing = 0
 
     def pause(self) -> None:
-        """Nothing more comes."""
+        """Do nothing: the stream has ended."""
 
     def resume(self) -> None:
-        """Nothing more comes."""
+        """Do nothing: the stream has ended."""
 
     def refuse(self, error: DFSError) -> None:
         """The put's answer has the error."""

@@ -103,7 +103,7 @@ class ChunkService:
             self._gate.clients[connection] = None
 
     def disconnected(self, connection: IConnection) -> None:
-        """Its streams are told by the connection."""
+        """Forget a closed connection.  The connection itself notifies its streams."""
         self._gate.clients.pop(connection, None)
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
@@ -221,7 +221,10 @@ def _is_chunk_server(connection: IConnection) -> bool:
 
 
 def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:
-    """Raises BadRequest where a limit is broken, Forbidden where a grant is not metadata's for just this chunk."""
+    """
+    Validate a batch of chunks.  Raises BadRequest where a limit is broken, Forbidden where a grant is not metadata's
+    for just this chunk.
+    """
     if not request.chunks or sum(chunk.length for chunk in request.chunks) > MAX_MEDIUM:
         raise BadRequest(f"a batch must have at least one chunk and at most {MAX_MEDIUM} bytes")
     if len({chunk.file_id for chunk in request.chunks}) != len(request.chunks):

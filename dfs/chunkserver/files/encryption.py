@@ -24,7 +24,7 @@ Entropy = Callable[[int], bytes]
 
 
 def is_encrypted(disk: IDisk, root: str) -> bool | None:
-    """None for a folder that is not formatted yet.  Raises RefusedStart, DiskError."""
+    """Whether a data folder is encrypted, or None if it is not formatted yet.  Raises RefusedStart, DiskError."""
     return bool(identities.read(disk, root).sealed_key) if disk.exists(f"{root}/identity") else None
 
 
@@ -33,7 +33,7 @@ def _purpose(identity: FolderIdentity) -> bytes:
 
 
 def sealed_key(identity: FolderIdentity) -> SealedKey | None:
-    """For a reader on this machine that has the disk key.  None for a folder that is not encrypted."""
+    """The folder's sealed key, for a local reader that has the disk key.  None for a folder that is not encrypted."""
     return SealedKey(_purpose(identity), identity.sealed_key) if identity.sealed_key else None
 
 

@@ -247,7 +247,7 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
 
 
 def _decode_description(content: bytes) -> Description:
-    """Raises BadFooter for what no version of this program writes."""
+    """Parse the file description in a footer.  Raises BadFooter for what no version of this program writes."""
     if len(content) < DESCRIPTION_LENGTH:
         raise BadFooter("damaged", f"the file description of {len(content)} bytes is truncated")
     flags, replication, length, chunk_size, size, written_ms = _DESCRIPTION.unpack_from(content)

@@ -68,7 +68,7 @@ def encode(identity: FolderIdentity) -> bytes:
 
 
 def decode(content: bytes, path: str) -> FolderIdentity:
-    """Raises RefusedStart with a sentence."""
+    """Parse an identity file.  Raises RefusedStart."""
     if content[1:4] == MAGIC and content[0] not in (VERSION, SEGMENTS_VERSION, ENCRYPTED_VERSION):
         raise RefusedStart(
             f"{path} has version {content[0]}, not {VERSION} to {ENCRYPTED_VERSION}: upgrade dfs to the version that "
@@ -159,8 +159,10 @@ def read(disk: IDisk, root: str) -> FolderIdentity:
 
 
 def mark_segments(disk: IDisk, root: str) -> None:
-    """From now on the folder may have segments: a program that knows none refuses it.  Durable when this
-    returns.  Raises RefusedStart, DiskError."""
+    """
+    Mark the folder as one that may have segments, so that a version without them refuses it.  Durable when this
+    returns.  Raises RefusedStart, DiskError.
+    """
     found = read(disk, root)
     if found.version < SEGMENTS_VERSION:
         write(disk, root, evolve(found, version=SEGMENTS_VERSION))

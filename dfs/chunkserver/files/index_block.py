@@ -61,7 +61,7 @@ class Block(NamedTuple):
         return bytes(self.shape.whole(self.template + self.rows[at * width : (at + 1) * width]))
 
     def records(self) -> bytearray:
-        """All of them, one after the other."""
+        """All records of the block at full width, concatenated."""
         records, width = bytearray(self.template * self.size), self.shape.width
         for at, column in enumerate(self.shape.columns):
             records[column::WIDTH] = self.rows[at::width]
@@ -100,7 +100,7 @@ class Block(NamedTuple):
         return block_of(records[:middle], self.total - upper), block_of(records[middle:], upper)
 
     def segments(self) -> set[int]:
-        """Those in which its replicas lie, and 0 if one has a file of its own."""
+        """The numbers of the segments that hold the block's replicas.  0 stands for replicas in files of their own."""
         numbers, width = bytearray(self.template[SEGMENT] * self.size), self.shape.width
         for at, column in enumerate(self.shape.columns):
             if SEGMENT.start <= column < SEGMENT.stop:
@@ -120,7 +120,7 @@ EMPTY = Block(0, bytes(WIDTH), shape_of(bytes(WIDTH)), b"", 0)
 
 
 def block_of(records: bytes | bytearray, total: int) -> Block:
-    """Of at least one record."""
+    """Pack one or more records into a Block."""
     size = len(records) // WIDTH
     columns = [records[at::WIDTH] for at in range(WIDTH)]
     shape = shape_of(bytes(column.count(column[0]) != size for column in columns))

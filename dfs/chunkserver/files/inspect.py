@@ -49,7 +49,7 @@ class FoundReplica:
 
 
 def layout_of(disk: IDisk, root: str) -> Layout:
-    """Of a chunk server's data folder, by its identity.  Raises RefusedStart, DiskError."""
+    """The layout of a chunk server's data folder, from its identity file.  Raises RefusedStart, DiskError."""
     return Layout(root, read(disk, root).cluster)
 
 

@@ -43,7 +43,7 @@ def name_of(epoch: int, what: ChunkRef | int) -> str:
 
 
 def create(disk: IDisk, layout: Layout, name: str) -> None:
-    """Not durable before the folder is synced.  Raises DiskError."""
+    """Create a marker.  It is not durable until its folder is synced.  Raises DiskError."""
     disk.open(f"{layout.changed}/{name}", create=True).close()
 
 
@@ -55,7 +55,7 @@ def leave(disk: IDisk, layout: Layout, names: Iterable[str]) -> None:
 
 
 def remove(disk: IDisk, layout: Layout, names: Iterable[str]) -> None:
-    """Not durably: one that comes back costs one look.  Raises DiskError."""
+    """Remove markers without a sync.  One that reappears after a crash only costs an extra check.  Raises DiskError."""
     for name in names:
         with suppress(NotFound):
             disk.unlink(f"{layout.changed}/{name}")

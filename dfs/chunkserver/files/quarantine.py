@@ -26,8 +26,10 @@ _NAME = re.compile(r"(.+)\.([a-z]+)\.([0-9]{1,20})\.(x|[0-9]{1,20}-[0-9]{1,10})\
 
 @frozen
 class Entry:
-    """One file.  ``was`` is its old name, ``at_ms`` when it came (0: unknown), ``ref`` its chunk where that is known,
-    ``length`` the file's."""
+    """
+    A file in the quarantine.  ``was`` is its old name, ``at_ms`` when it came (0: unknown), ``ref`` its chunk where
+    that is known, ``length`` the file's.
+    """
 
     name: str
     was: str
@@ -91,7 +93,7 @@ def set_bytes_aside(
 
 
 def entries(disk: IDisk, layout: Layout) -> list[Entry]:
-    """All that is set aside; a file of which the disk tells nothing has no length.  Raises DiskError."""
+    """List the quarantine.  A file whose ``stat`` gives a media error gets the length 0.  Raises DiskError."""
     found = []
     for name in disk.list_folder(layout.quarantine):
         try:
@@ -148,12 +150,12 @@ class Quarantine:
         self.bytes += entry.length
 
     def take_new(self) -> list[Entry]:
-        """Those that came since the last call."""
+        """The entries added since the last call."""
         new, self._new = self._new, []
         return new
 
     def discard(self, entry: Entry) -> None:
-        """It was removed; fine if it was not there."""
+        """Forget an entry whose file was removed.  Idempotent."""
         if self._entries.pop(entry.name, None) is not None:
             self.bytes -= entry.length
 
@@ -161,15 +163,18 @@ class Quarantine:
         return entry.name in self._entries
 
     def all(self) -> list[Entry]:
-        """In the order in which they were found or came."""
+        """All entries, in the order in which they were added."""
         return list(self._entries.values())
 
     def of(self, ref: ChunkRef) -> list[Entry]:
-        """Of exactly this generation."""
+        """The entries for exactly this generation of a chunk."""
         return [entry for entry in self._entries.values() if entry.ref == ref]
 
     def of_chunk(self, cluster: bytes, file_id: FileId, index: int) -> list[tuple[Generation, Entry]]:
-        """Of any generation of a chunk, by the old name: also where nobody knows the chunk."""
+        """
+        The entries for any generation of a chunk.  They are matched by their former file name, so ``ref`` may be
+        unknown.
+        """
         stem = chunk_id(cluster, file_id, index).hex() + "."
         found = [(generation_of(one.was), one) for one in self._entries.values() if one.was.startswith(stem)]
         return [(Generation(generation), entry) for generation, entry in found if generation is not None]

@@ -46,7 +46,8 @@ class ChunkReader:
     """One replica, open for reading.  ``footer`` is what the file says of itself, checked against ``ref``."""
 
     def __init__(self, disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | None = None) -> None:
-        """Raises ReplicaCorrupt, Unreadable, NotFound, DiskError.
+        """
+        Open a replica and check its footer.  Raises ReplicaCorrupt, Unreadable, NotFound, DiskError.
 
         :param where: where it is packed, or the path of its file, if that is not in its place.
         """
@@ -104,7 +105,9 @@ class ChunkReader:
         self._file.forget(self.footer.length, 0)
 
     def _block(self, offset: int, length: int) -> Block:
-        """Not verified yet.  Raises Unreadable with the piece that the disk does not read, DiskError."""
+        """
+        Read a block without verifying it.  Raises Unreadable with the piece that the disk does not read, DiskError.
+        """
         crcs = self.footer.crcs[offset // PIECE : -(-(offset + length) // PIECE)]
         try:
             return Block(offset, length, crcs, (memoryview(self._file.pread(length, offset)),))

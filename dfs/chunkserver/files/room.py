@@ -38,7 +38,7 @@ class Room:
         return self._marks_of(0 if self.space is None else self.space.total, self.tables)
 
     def measure(self) -> Space:
-        """Blocks.  Raises DiskError."""
+        """Measure the disk's space.  Blocks.  Raises DiskError."""
         self.space = space = self._disk.space(self._folder)
         return space
 

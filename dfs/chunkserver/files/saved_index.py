@@ -158,7 +158,7 @@ def delete(disk: IDisk, layout: Layout) -> None:
 
 
 def load(disk: IDisk, layout: Layout) -> Loaded | None:
-    """None if it is missing, damaged or out of date.  Raises DiskError."""
+    """Load the saved index.  Returns None if it is missing, damaged or out of date.  Raises DiskError."""
     try:
         file = disk.open(layout.index, writable=False)
     except NotFound:
@@ -243,7 +243,7 @@ def _summed(content: bytes) -> bytes:
 
 
 def _checked(content: bytes) -> bytes:
-    """Without its checksum; empty if that is wrong."""
+    """``content`` without its trailing CRC, or b"" if the CRC is wrong."""
     body = content[:-4]
     return body if crc32c(body).to_bytes(4, "big") == content[-4:] else b""
 

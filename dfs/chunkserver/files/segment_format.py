@@ -81,7 +81,7 @@ class Place:
 
 @frozen
 class SegmentHead:
-    """Which segment a file is."""
+    """The header that identifies a segment file."""
 
     number: int
     cluster: bytes

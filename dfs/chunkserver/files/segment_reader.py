@@ -49,10 +49,10 @@ class RecordFile:
         raise self._read_only()
 
     def bypass_cache(self, bypasses: bool = True) -> None:
-        """Nothing is ever written."""
+        """Do nothing: a record is read-only."""
 
     def begin_writeback(self, length: int, offset: int) -> None:
-        """Nothing is ever written."""
+        """Do nothing: a record is read-only."""
 
     def forget(self, length: int, offset: int) -> None:
         self._file.forget(length, self._head.place.offset + BODY + offset)

@@ -90,7 +90,7 @@ def scan(disk: IDisk, layout: Layout, number: int, durable: bool, judged: bool =
 
 
 class _Scan:
-    """One look through one segment."""
+    """A scan of the records in one segment."""
 
     def __init__(self, file: IDiskFile, layout: Layout, number: int, judged: bool) -> None:
         self._file, self._layout, self._judged = file, layout, judged
@@ -117,7 +117,10 @@ class _Scan:
         return found
 
     def _read_segment_head(self) -> None:
-        """Raises RefusedStart for another cluster's segment.  Where the head is not whole, the records tell."""
+        """
+        Read the segment's header; if it is damaged, the records supply the nonce.  Raises RefusedStart for another
+        cluster's segment.
+        """
         if not self._found.length:
             return  # begun, and nothing was ever durable in it
         content = self._at(0, PAGE)
@@ -133,7 +136,7 @@ class _Scan:
         self._nonce = head.nonce
 
     def _walk(self) -> None:
-        """From record to record; over what is none, from page to page."""
+        """Follow the records one by one, and step over invalid regions page by page."""
         at, bad = PAGE, False
         while at < self._found.length:
             content = self._at(at, BODY)
@@ -187,7 +190,7 @@ class _Scan:
         return self._window[at : at + length]
 
     def _alone(self, offset: int, length: int) -> bytes | None:
-        """The same without those around, which one bad sector must not take along."""
+        """Read exactly this range, so that a bad sector nearby cannot fail it.  Returns None for a media error."""
         try:
             return self._file.pread(length, offset)
         except DiskError as error:

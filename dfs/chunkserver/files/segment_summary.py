@@ -59,7 +59,9 @@ def encode(found: SegmentContent, nonce: bytes) -> bytes:
 
 
 def decode(content: bytes, segment: SegmentHead, length: int) -> SegmentContent | None:
-    """What it tells of that segment, which has ``length`` bytes; None where it is not its summary, or not whole."""
+    """
+    Parse the summary of a segment of ``length`` bytes.  Returns None if it is damaged or does not match the segment.
+    """
     body = content[:-4]
     if len(body) < _HEAD.size or crc32c(body).to_bytes(4, "big") != content[-4:]:
         return None

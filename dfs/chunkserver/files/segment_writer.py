@@ -165,7 +165,7 @@ class SegmentWriter:
 
     @property
     def lowest_open(self) -> int:
-        """No segment below this number is appended to any more."""
+        """The lowest segment number that may still be appended to."""
         last = self._last  # read first: a thread may begin the next one meanwhile
         return last if self._open is not None else last + 1
 
@@ -189,7 +189,7 @@ class SegmentWriter:
         return outcomes
 
     def _fitting(self, segment: _Open, added: Sequence[Record]) -> Sequence[Record]:
-        """As many as the segment has room for, and one at least."""
+        """The leading records that fit into the segment, but at least one."""
         end = segment.end
         for count, each in enumerate(added):
             end += each.size
@@ -198,7 +198,9 @@ class SegmentWriter:
         return added
 
     def _write(self, segment: _Open, group: Sequence[Record]) -> list[Place | DiskError]:
-        """One write and one sync; the name of a new segment is synced before anybody hears of it."""
+        """
+        Append a group of records with one write and one sync.  A new segment's name is synced before this returns.
+        """
         start = at = segment.end
         fresh = start == PAGE
         pieces: list[bytes] = [segment_format.encode_segment(segment.head)] if fresh else []
@@ -337,7 +339,7 @@ def _alone(work: Exclusive) -> Outcome:
 
 
 def perform(writer: SegmentWriter, cluster: bytes, work: Sequence[Work]) -> list[Outcome]:
-    """All of it, with one sync for what is added; durable when this returns.  Raises SyncFailed."""
+    """Carry out a group of work durably, with one sync for all added records.  Raises SyncFailed."""
     outcomes: dict[int, Outcome] = {}
     added: dict[int, Record] = {}
     marks = {at: each for at, each in enumerate(work) if isinstance(each, Mark)}

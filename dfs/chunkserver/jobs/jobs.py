@@ -144,7 +144,7 @@ class JobQueue:
                 self._running[key] = task
 
     def _give_up(self, job: Job) -> None:
-        """It hangs: report it as failed, so that another server does it, and begin the next."""
+        """Abandon a job that hangs, and begin the next.  It is reported as failed, so that another server does it."""
         key = key_of(job)
         del self._timers[key]
         self._hanging[key] = self._running.pop(key)

@@ -70,7 +70,8 @@ def memory_to_recode(length: int, order: Recode) -> int:
 
 
 class Recoding:
-    """One job.
+    """
+    A job that reads pieces of a chunk, and proves them or writes other pieces from them.
 
     :param node: our own number.
     :param sent: is called when a job with one output only waits for its target.
@@ -174,7 +175,7 @@ class Recoding:
         raise self._error or BadRequest("an order to recode must name a source on the server that gets it")
 
     async def _enough(self, sources: Sequence[PieceOrder]) -> dict[int, Parts]:
-        """As many different pieces as give the chunk.  Ours comes first, then the others in the leader's order."""
+        """Read enough distinct pieces to decode the chunk: our own first, then others in the leader's order."""
         left = sorted(sources, key=lambda each: each.target.node != self._node)
         found: dict[int, Parts] = {}
         while (lacking := data_of(sources[0].index) - len(found)) > 0:
@@ -208,7 +209,7 @@ class Recoding:
         return found
 
     async def _read(self, source: PieceOrder) -> Parts:
-        """One piece, compared with its recorded hash."""
+        """Read a piece, and verify it against its recorded hash."""
         content = await self._fetch(source)
         await self._compare(source, content)
         return content
@@ -218,7 +219,7 @@ class Recoding:
             raise _not_as_recorded(source)
 
     async def _fetch(self, source: PieceOrder) -> Parts:
-        """One piece that has the recorded length, and the recorded hash in its footer.  Its bytes are not hashed."""
+        """Fetch a piece, and check its length and the hash in its footer.  Its bytes are not hashed."""
         ref, length = self._ref(source), piece_length(source.index, self._job.length)
         if source.target.node == self._node:
             blocks, sha256 = await self._read_here(ref, length)
@@ -314,15 +315,17 @@ def is_proven(found: Mapping[int, Parts], length: int, sha256: bytes) -> bool:
 
 
 def fast_hashes_of(found: Mapping[int, Parts]) -> tuple[bytes, ...]:
-    """Those of the data shards among all shards of a chunk, which are given by index."""
+    """The fast hashes of the data shards, given all shards of a chunk by index."""
     return tuple(fast_hash_of(found[index]) for index in sorted(found) if position_of(index) < data_of(index))
 
 
 def make_pieces(
     found: Mapping[int, Parts], length: int, sha256: bytes, indexes: Sequence[int]
 ) -> dict[int, tuple[list[memoryview], bytes]]:
-    """Each wanted piece in parts of READ bytes, and its hash, from a copy or from k shards, all by index.
-    Raises ReplicaCorrupt."""
+    """
+    Compute the wanted pieces from a copy or from k shards.  Returns by index each piece, in parts of READ bytes, and
+    its hash.  Raises ReplicaCorrupt.
+    """
     chunk = next(iter(found.values()))
     if is_shard(next(iter(found))):  # a copy was compared with the committed hash when it was read
         chunk = erasure.decode_parts({position_of(index): found[index] for index in found}, length)

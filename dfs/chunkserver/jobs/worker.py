@@ -52,7 +52,7 @@ class Worker:
         self.on_sent: Callable[[Job], None] = lambda job: None
 
     async def perform(self, job: Job) -> Sequence[JobResult]:
-        """One job's results.  Raises DFSError."""
+        """Run a job and return its results.  Raises DFSError."""
         match job.kind:
             case JobKind.COPY if job.file_id == PROBE_FILE and job.targets:
                 return [await self._probe(job)]

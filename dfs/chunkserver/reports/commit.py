@@ -48,7 +48,10 @@ class CommitBatcher:
         self._task: Deferred[None] | None = None
 
     async def commit(self, commit: ChunkCommit) -> None:
-        """Returns when it is committed.  Raises StaleGeneration, UploadGone, Busy, or what the call failed with."""
+        """
+        Commit a chunk with the next batch, and wait for the outcome.  Raises StaleGeneration, UploadGone, Busy, or what
+        the call failed with.
+        """
         if len(self._commits) >= WAITING:
             raise Busy("too many chunks are waiting to be committed")
         done: Deferred[CommitOutcome] = Deferred()

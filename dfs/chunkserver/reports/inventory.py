@@ -46,7 +46,8 @@ CALL_TIMEOUT = 30.0
 
 
 class InventoryReport:
-    """One inventory, to one metadata server.
+    """
+    Sends one inventory to one metadata server.
 
     :param held: reads the hashes of replicas, and leaves out those that are no longer listed.
     :param going_on: whether it is still wanted.
@@ -66,7 +67,7 @@ class InventoryReport:
         self._node, self._incarnation, self._going_on = node, incarnation, going_on
 
     async def send(self) -> None:
-        """All of it.  Raises DFSError."""
+        """Send the whole inventory.  Raises DFSError."""
         after = FIRST
         while self._going_on() and after != LAST:
             ranges = self._index.ranges(_start(after), RANGES, RANGE)
@@ -104,7 +105,7 @@ class InventoryReport:
         return parts
 
     async def _list(self, after: bytes, upto: bytes) -> None:
-        """One range, in pages; each is as of the number when it was made."""
+        """Send the replicas of one range in pages.  Each page carries the change number at which it was made."""
         while self._going_on() and after != upto:
             (listed, end), as_of = self._index.page(_start(after), PAGE, upto), self._numbers.as_of
             page = Inventory(self._node, self._incarnation, as_of, after, end, tuple(await self._held(listed)))
@@ -115,7 +116,7 @@ class InventoryReport:
 
 
 def _joined(spans: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
-    """Neighbours as one."""
+    """Merge adjacent ranges."""
     joined: list[tuple[bytes, bytes]] = []
     for begin, end in spans:
         joined.append((joined.pop()[0] if joined and joined[-1][1] == begin else begin, end))
@@ -123,5 +124,5 @@ def _joined(spans: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
 
 
 def _start(after: bytes) -> bytes:
-    """As the index takes it."""
+    """Convert a position to the index's form, in which the start is b""."""
     return b"" if after == FIRST else after

@@ -36,7 +36,7 @@ TIMEOUT = 2.0
 
 @frozen(eq=False)
 class _Contact:
-    """One metadata server."""
+    """The link to one metadata server, and the reporter that uses it."""
 
     link: Link
     reporter: Reporter
@@ -76,7 +76,7 @@ class Reporters:
         self._ticker.start()
 
     def stop(self) -> None:
-        """No heartbeat begins after this."""
+        """Stop all heartbeats, and close the links."""
         self._ticker.stop()
         if self._asking is not None:
             self._asking.cancel()
@@ -110,7 +110,7 @@ class Reporters:
         self._asking = None
 
     def _not_told(self, failure: object) -> None:
-        """There is no leader now: those that are known must do."""
+        """Keep the known members if no leader has listed them, and ask again at the next tick."""
         self._ticker.rest(1)
 
     def _told(self, answer: object) -> None:

@@ -89,7 +89,7 @@ class UnreadableFiles:
         saved.must_list = lambda: self._has_forgotten or bool(self.paths)
 
     def add(self, path: str) -> None:
-        """It is off the list and stays where it is."""
+        """Remember an unreadable file, which is out of the index but stays in place."""
         if len(self.paths) < MOST_FILES:
             self.paths[path] = None
         elif path not in self.paths:
@@ -256,7 +256,7 @@ class DamageCheck:
             self._numbers.settle(number)
 
     def _leave(self, ref: ChunkRef, place: Place | None, length: int) -> None:
-        """It is off the list and stays where it is, until the disk reads it again."""
+        """Leave an unreadable replica in place and out of the index, until the disk can read it again."""
         if place is None:
             self._files.add(self._disk.layout.path(ref))
         else:

@@ -65,7 +65,7 @@ class StoreDisk:
     # ---- threads --------------------------------------------------------------------------------
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Call it on a thread; disk errors come as DFSError, and a failed sync ends all writes."""
+        """Call ``function`` on a thread.  Disk errors become DFSError, and a failed sync stops all writes."""
         call = object()
         self._calls[call] = self._runtime.reactor.seconds()
         return self._runtime.threads.run(self._guarded, function, arguments).addBoth(self._ended, call)
@@ -75,7 +75,10 @@ class StoreDisk:
         return self.run(function, self.files, self.layout, *arguments)
 
     def _guarded(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-        """On the thread: after a failed sync nobody may take for durable what the kernel still shows."""
+        """
+        Call ``function`` on the thread.  A failed sync marks the folder, since what the kernel still shows may not be
+        durable.
+        """
         try:
             return function(*arguments)
         except SyncFailed:
@@ -111,7 +114,9 @@ class StoreDisk:
         return waiting
 
     def _tell_idle(self) -> None:
-        """One turn after the last call: whoever awaited it may have begun the next one."""
+        """
+        Wake those waiting for idleness.  This runs a turn after the last call, whose caller may have begun another.
+        """
         waiting, self._idle = ([], self._idle) if self._calls else (self._idle, [])
         for each in waiting:
             each.callback(None)

@@ -56,8 +56,9 @@ def read_founding(disk: IDisk, root: str) -> bytes:
 
 
 def write_founding(disk: IDisk, root: str, founding: bytes) -> None:
-    """Durable when it returns; a failed sync keeps the folder from being started again.  Blocks.  Raises
-    DiskError."""
+    """
+    Write the founding id durably.  A failed sync keeps the folder from being started again.  Blocks.  Raises DiskError.
+    """
     body = HEAD + founding
     with failed_sync.marked(disk, root):
         file = disk.open(f"{root}/founding.tmp", create=True)

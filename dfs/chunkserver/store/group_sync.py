@@ -58,7 +58,10 @@ class GroupSync(Generic[_Work]):
         self._task: Deferred[None] | None = None
 
     def add(self, work: _Work) -> Deferred[Any]:
-        """Fires with its outcome when it is durable; fails with a DFSError.  Raises Busy."""
+        """
+        Queue work for the next sync.  The Deferred fires with its outcome once it is durable, or fails with a DFSError.
+        Raises Busy.
+        """
         return self.add_all((work,))[0]
 
     def add_all(self, work: Sequence[_Work]) -> list[Deferred[Any]]:

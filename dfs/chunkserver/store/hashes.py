@@ -35,7 +35,7 @@ class Hashes:
         self._looks: dict[ChunkRef, Deferred[None]] = {}
 
     async def of_all(self, listed: Sequence[ListedReplica]) -> list[HeldReplica]:
-        """Those that are still listed when their hash has been read.  Raises DiskFailed."""
+        """Read the hashes of replicas, leaving out any that leave the index meanwhile.  Raises DiskFailed."""
         found = []
         for first in range(0, len(listed), STEP):
             part = listed[first : first + STEP]
@@ -47,8 +47,10 @@ class Hashes:
         return found
 
     async def of_locked(self, listed: ListedReplica) -> HeldReplica:
-        """For a caller who holds the replica's lock.  Raises Busy if the replica has to be checked first, which begins
-        when the lock is free; DiskFailed."""
+        """
+        Read the hash of a replica whose lock the caller holds.  Raises Busy if the replica has to be checked first,
+        which begins when the lock is free; DiskFailed.
+        """
         ref = listed.ref
         try:
             return listed.held((await self._disk.with_files(reader.footer_of, ref, self._index.place(ref))).sha256)
@@ -67,7 +69,7 @@ class Hashes:
 
 
 def _read(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> list[bytes]:
-    """Empty for each that needs a second look, which then tells the reason."""
+    """Read each replica's SHA-256 from its footer.  A failure gives b"", and a second check finds the reason."""
     found = [b""] * len(wanted)
     for at, (ref, place) in enumerate(wanted):
         with suppress(DFSError, DiskError):

@@ -18,7 +18,7 @@ class RefLocks:
         """Of each that somebody works on: fires when the last who came for it is done."""
 
     def __len__(self) -> int:
-        """How many somebody works on now."""
+        """The number of replicas that are locked now."""
         return len(self._last)
 
     @asynccontextmanager

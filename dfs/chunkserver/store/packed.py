@@ -52,8 +52,10 @@ _log = Logger()
 
 @define
 class Usage:
-    """Of a segment: its length, the bytes of removed records, whether all of it is whole, and whether it has a summary
-    or can have none.  ``is_converted``: a conversion has removed one of its records since the start."""
+    """
+    The state of a segment: its length, the bytes of removed records, whether it is intact, and whether it has a summary
+    or can have none.  ``is_converted``: a conversion has removed one of its records since the start.
+    """
 
     length: int
     gone: int
@@ -215,7 +217,7 @@ class PackedReplicas:
                 return [error] * len(puts)
 
     async def _store(self, puts: Sequence[SmallPut]) -> list[HeldReplica | DFSError]:
-        """Those that are not there yet."""
+        """Append replicas that are not stored yet."""
         work: list[NewRecord] = []
         outcomes: list[Place | DFSError] = []
         try:
@@ -239,7 +241,7 @@ class PackedReplicas:
                 self._numbers.settle(each.number)
 
     def _stored(self, small: SmallPut, number: int, place: Place) -> HeldReplica:
-        """It is durable there: list it."""
+        """Add a replica to the index, now that it is durable at ``place``."""
         held = small.held(number)
         self._index.add(held, place)
         self.grown(place, len(small.content) + footer.footer_length(len(small.content), small.description))
@@ -409,7 +411,7 @@ def _raw_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, length: 
 
 
 def _without_head(disk: IDisk, layout: Layout, place: Place, length: int) -> bytes:
-    """The same where no head tells how long the footer is."""
+    """Read a packed replica and its footer, when no record header gives the footer's length."""
     most = length + footer.footer_length(length) + footer.MAX_DESCRIPTION
     file = disk.open(layout.segment(segment_writer.name_of(place.segment)), writable=False)
     try:

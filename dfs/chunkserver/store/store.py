@@ -129,7 +129,7 @@ class ChunkStore:
         return OpenReport(len(self.index), cleaned, set_aside, len(self.quarantine), unreadable, damaged)
 
     async def close(self) -> None:
-        """Nothing is written after this: save the index, so that the next start reads no segment.  Raises DFSError."""
+        """Close the open segment and save the index, so that the next start reads no segment.  Raises DFSError."""
         if self.packed.current:
             await self.packed.abandon(self.packed.current)
             self.saved.segments_changed()
@@ -198,7 +198,7 @@ class ChunkStore:
         return self.disk.with_files(publish_all, group)
 
     def _dated(self, description: Description | None) -> Description | None:
-        """With the time of now, where it has none yet."""
+        """``description`` with ``written_ms`` set to now, unless it is set already."""
         if description is None or description.written_ms:
             return description
         return evolve(description, written_ms=int(1000 * self._runtime.wall_time()))
@@ -280,8 +280,10 @@ class ChunkStore:
     # ---- reading --------------------------------------------------------------------------------
 
     async def open_reader(self, ref: ChunkRef, wanted: WantedRange | None = None) -> ReadHandle:
-        """Raises ReplicaNotFound, ReplicaCorrupt and Unreadable (and sets the replica aside), DiskFailed.
-        The beginning of what is ``wanted`` is read by the thread that opens."""
+        """
+        Open a replica for reading.  Raises ReplicaNotFound, ReplicaCorrupt and Unreadable (and sets the replica aside),
+        DiskFailed.  The beginning of what is ``wanted`` is read by the thread that opens.
+        """
         self._check_listed(ref)
         try:
             return await self._open_reader(ref, wanted)

@@ -114,7 +114,7 @@ class Forwarder:
             self.pauseProducing()
 
     def end(self, length: int, sha256: bytes) -> None:
-        """All was forwarded; the answer is awaited from now on."""
+        """End the forwarded stream, and begin to wait for the answer."""
         self.ended = True
         self._end = (length, sha256)
         self.since = self._clock.seconds()

@@ -48,11 +48,11 @@ class BatchContent:
         self._content = memoryview(content)
 
     async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]:
-        """Blocks of them."""
+        """A range of the batch's bytes, as blocks."""
         return cut_blocks(self._content[offset : offset + length], offset)
 
     def close(self) -> None:
-        """There is no file."""
+        """Do nothing: the bytes are in memory."""
 
 
 @contextmanager

@@ -215,13 +215,14 @@ class Payload(Protocol):
 
 
 class ChunkPayload:
-    """One chunk."""
+    """The payload of a put that carries a single chunk."""
 
     count = 1
     is_bounded = False
 
     def __init__(self, services: PutServices, request: PutChunk, is_hashed: bool = False) -> None:
-        """Raises DiskFailed.  The request's tree and grant were checked by the caller.
+        """
+        Begin to write the chunk.  Raises DiskFailed.  The request's tree and grant were checked by the caller.
 
         :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """
@@ -295,7 +296,10 @@ def described(request: PutChunk) -> Description | None:
 
 @implementer(IBlockSink)
 class Put:
-    """One put.  ``answer`` fires once; ``finished`` fires when nothing of it runs any more."""
+    """
+    A put in progress, which stores its stream and forwards it.  ``answer`` fires once; ``finished`` fires when nothing
+    of it runs any more.
+    """
 
     def __init__(self, services: PutServices, payload: Payload, stream: IIncomingStream) -> None:
         self._services, self._payload, self._stream = services, payload, stream
@@ -353,7 +357,7 @@ class Put:
     # ---- the stream -------------------------------------------------------------------------------
 
     def block_received(self, block: Block) -> None:
-        """Queue it for the disk and forward it."""
+        """Queue a block for the disk, and forward it."""
         if self._failure is not None:
             return
         self._last_block = self._clock.seconds()
@@ -364,7 +368,7 @@ class Put:
         self._blocks.kick()
 
     def end_received(self, length: int, sha256: bytes) -> None:
-        """All is here."""
+        """Note the end of the stream, so that the write can finish."""
         self._blocks.end = (length, sha256)
         self._blocks.kick()
 
@@ -426,7 +430,7 @@ class Put:
         return UploadGone("the file was deleted while this chunk was on its way")
 
     async def _forward(self, group: int) -> None:
-        """One child's replicas, and those below it."""
+        """Forward to one child, and collect the replicas that its subtree has stored."""
         child = self._children[group]
         name, nodes = child.targets[0].name, {target.node for target in child.targets}
         try:
@@ -490,7 +494,7 @@ class Put:
         self.answer.errback(error)
 
     def _tick(self) -> None:
-        """Give up whoever made no progress for too long, or far less than the others."""
+        """Drop any peer that has made no progress for too long, or far less than the others."""
         self._timer = self._clock.callLater(TICK, self._tick)
         now = self._clock.seconds()
         if self._stream.missing != self._missing:

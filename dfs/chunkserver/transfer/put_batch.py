@@ -59,7 +59,7 @@ def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[
 
 
 def compare_hashes(medium: Sequence[tuple[SmallChunk, Sequence[memoryview]]]) -> None:
-    """Blocks.  Raises ReplicaCorrupt."""
+    """Verify the SHA-256 of each medium chunk.  Blocks.  Raises ReplicaCorrupt."""
     for chunk, content in medium:
         digest = hashlib.sha256()
         for view in content:

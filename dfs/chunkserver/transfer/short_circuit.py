@@ -97,7 +97,9 @@ class FileRequest(Watched):
             self._reactor.addReader(self)
 
     def _answered(self, outcome: Failure | None) -> None:
-        """Only now is the place free: a thread that opens a file on a sick disk counts as long as it hangs."""
+        """
+        Free the request's slot.  It is held until now, so that a thread hanging on a bad disk counts against the limit.
+        """
         self._server.open.discard(self)
         if outcome is not None:
             _log.failure("a short-circuit read failed", outcome)
@@ -108,7 +110,10 @@ class FileRequest(Watched):
 
 
 def _answer(disk: IDisk, path: str | None, peer: socket.socket) -> None:
-    """On a thread.  If the file cannot be opened, the ordinary read that follows looks into that."""
+    """
+    Open the file and pass its descriptor to the client, on a thread.  If the file cannot be opened, the ordinary read
+    that follows looks into that.
+    """
     with suppress(DiskError, ConnectionError), peer, ExitStack() as stack:
         passed = []
         if path is not None:
@@ -154,8 +159,10 @@ class FileServer(Watched):
             request.connectionLost()
 
     def path_for(self, question: Question, uid: int) -> str | None:
-        """Of a listed replica that has a file of its own, if this user may read it.  The ordinary read that follows a
-        refusal is told why."""
+        """
+        The path of a replica that has a file of its own, if this user may read it; otherwise None.  The ordinary read
+        that follows a refusal is told why.
+        """
         try:
             self._check(question, uid)
         except DFSError:

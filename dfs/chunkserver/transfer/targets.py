@@ -17,7 +17,9 @@ from dfs.protocol.values import MAX_REPLICATION, NodeNumber, Target
 
 
 def check_tree(targets: Sequence[Target], position: int, quorum: int) -> None:
-    """Raises BadRequest unless it is a tree of different nodes, the receiver among them, that can meet the quorum."""
+    """
+    Raises BadRequest unless the targets form a tree of distinct nodes that has the receiver and can meet the quorum.
+    """
     if not 1 <= len(targets) <= MAX_REPLICATION:
         raise BadRequest(f"a put must have 1 to {MAX_REPLICATION} targets, not {len(targets)}")
     if targets[0].parent != 0 or any(not 0 <= one.parent < at for at, one in enumerate(targets) if at):
@@ -84,7 +86,7 @@ class Quorum:
                 self.lost.append(target.name)
 
     def lose(self, group: int) -> None:
-        """Nothing is expected of the group any more."""
+        """Record that a group of targets has failed."""
         self.settle(group, [()] * len(self._durable))
 
     def refuse(self, chunks: Iterable[int]) -> None:
@@ -118,7 +120,7 @@ class Quorum:
         return not self._pending
 
     def replicas(self, chunk: int) -> tuple[DurableReplica, ...]:
-        """Those of a chunk that are durable."""
+        """The durable replicas of a chunk."""
         return tuple(self._durable[chunk].values())
 
     def failure(self, chunk: int) -> QuorumFailed | None:

@@ -118,7 +118,7 @@ class Compactor:
         self._rounds.start()
 
     async def stop(self) -> None:
-        """No step begins after this; fires when the last one ended."""
+        """Stop compacting, and wait for the step in progress."""
         await self._rounds.stop()
 
     @property
@@ -236,8 +236,10 @@ class Compactor:
         return found
 
     async def _move(self, head: RecordHead) -> None:
-        """Give one record another place, if it is listed there and whole; one that is not is set aside and told.
-        Raises DFSError."""
+        """
+        Move a record to another segment if the index still points to it.  A damaged one is quarantined and reported.
+        Raises DFSError.
+        """
         with self._store.packed.appending():
             why = await self._moved(head)
         if why:

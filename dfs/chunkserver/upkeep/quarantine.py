@@ -90,7 +90,7 @@ class QuarantineReview:
         self._rounds.start()
 
     async def stop(self) -> None:
-        """No step begins after this; fires when the last one ended."""
+        """Stop the review, and wait for the step in progress."""
         await self._rounds.stop()
 
     async def round(self) -> None:
@@ -201,8 +201,10 @@ class QuarantineReview:
         return taken
 
     def _due(self, now_ms: int) -> list[tuple[Entry, ChunkRef]]:
-        """At most BATCH entries whose look is due; each is looked at for the first time an interval after it came, or
-        as soon as its time is over."""
+        """
+        Up to BATCH entries that are due for review.  An entry is first due one interval after it arrived, or when it
+        expires.
+        """
         now = self._runtime.reactor.seconds()
         for entry in self._store.quarantine.take_new():
             left = (entry.at_ms - now_ms) / 1000 + self._period
@@ -253,7 +255,7 @@ class QuarantineReview:
             await self.remove(entry)
 
     async def _drop_duplicate(self, entry: Entry, ref: ChunkRef) -> None:
-        """The same generation is listed here: it must be whole before what was set aside goes."""
+        """Delete a quarantined replica, if this server has an intact one of the same generation."""
         try:
             await self._store.verify(ref)
         except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
@@ -277,8 +279,10 @@ class QuarantineReview:
         self._staying.discard(entry)
 
     async def admit(self, entry: Entry, ref: ChunkRef, sha256: bytes) -> HeldReplica:
-        """Serve it again, if its bytes are those of ``sha256``: when this returns the new replica is durable and what
-        was set aside is gone.  Raises ReplicaCorrupt, NoSpace, DiskFailed."""
+        """
+        Restore a quarantined replica if its bytes match ``sha256``.  On return it is durable, and gone from the
+        quarantine.  Raises ReplicaCorrupt, NoSpace, DiskFailed.
+        """
         store = self._store
         reader: ChunkReader = await store.disk.with_files(ChunkReader, ref, self._path(entry))
         try:

@@ -35,7 +35,7 @@ class Rounds:
         self._ticker.start()
 
     async def stop(self) -> None:
-        """No step begins after this; fires when the last one ended."""
+        """Stop the rounds, and wait for the step in progress."""
         self.stopped = True
         self._ticker.stop()
         if self._round is not None:

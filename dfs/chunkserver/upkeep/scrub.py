@@ -200,7 +200,7 @@ class Scrubber:
         self._task = Deferred.fromCoroutine(self._run())
 
     async def stop(self) -> None:
-        """No read begins after this; fires when the last one ended and the cursor is saved."""
+        """Stop scrubbing.  Returns when the last read has ended and the cursor is saved."""
         self._running = False
         self._wake()
         if self._task is not None:
@@ -227,7 +227,7 @@ class Scrubber:
         await self._save()
 
     async def _round(self) -> None:
-        """One batch, or a wait for the next pass."""
+        """Scrub one batch, or wait for the next pass."""
         state = self._count()
         if state.after == LAST:
             await self._wait(max(0.0, self._period - state.elapsed))
@@ -279,7 +279,7 @@ class Scrubber:
         return self.state
 
     async def _scrub(self, held: ListedReplica) -> None:
-        """Verify one replica.  What is bad was told when this returns; what is deleted meanwhile is no matter."""
+        """Verify one replica, and report any damage before returning.  A replica deleted meanwhile is skipped."""
         ref = held.ref
         if self._store.index.get(ref) != held:
             return
@@ -319,7 +319,7 @@ class Scrubber:
             debt -= max(1.0, speed * (self._clock.seconds() - before))
 
     async def _save(self) -> None:
-        """Now and then, and at the end; a cursor that cannot be written costs a second reading and no more."""
+        """Save the cursor.  A failure is only logged, since it merely causes replicas to be read twice."""
         self._saved, slot = self._clock.seconds(), self._slot
         self._slot = 1 - slot
         state = evolve(self._count(), saved_ms=self._now_ms())
