@@ -15,7 +15,7 @@ MINUTES ?= 10
 # Groups, or parts of the names of tests.
 ONLY =
 
-.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos lab soak planted bench bench-check bench-peers clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos lab soak planted bench-check clean
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
@@ -34,9 +34,7 @@ help:
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, full disks, blind hunts'
 	@echo 'make chaos            ten minutes of faults on three machines of dfs serve; needs root'
 	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
-	@echo 'make bench            measure this machine and the system on it'
 	@echo 'make bench-check      count what an operation costs: calls, receives, sends, jobs, syncs; none may grow'
-	@echo 'make bench-peers      the same work through SeaweedFS, MooseFS and etcd (root, Debian)'
 	@echo 'make clean            remove what was made, but not .venv'
 
 setup:
@@ -93,15 +91,8 @@ planted: setup
 soak: setup
 	@$(RUN) -m dfs.cli.main sim --seed $(SEED) --hours $(HOURS) --jobs $(JOBS) --shrink $(if $(CALM),--calm)
 
-bench: setup
-	@$(RUN) -m bench.run
-
 bench-check: setup
 	@$(RUN) -m bench.counts --check
-
-bench-peers: setup
-	@test -d .build/peers || $(RUN) -m bench.peers.install
-	@$(RUN) -m bench.peers.run
 
 clean:
 	rm -rf .build build dist _trial_temp* .mypy_cache .ruff_cache .import_linter_cache .hypothesis

@@ -14,17 +14,16 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from random import Random
 from typing import Any
 
-from bench.local import DFS
-from bench.peers.processes import Processes, free_ports, listens, wait
 from dfs.cli.cluster.processes import TWISTD
 from dfs.gateway.test.clients import boto_client
+from dfs.test.harness import DFS, Cluster, free_ports, listens, wait
 
 SIZES = (0, 100, 4096, 70_000, 300_000, 2 << 20)
 PART = 5 << 20
@@ -95,7 +94,7 @@ class Traffic:
                 raise RuntimeError(f"{self.bucket}/{key} has other bytes")
 
 
-def command(program: list[str], folder: str, *words: str) -> Any:
+def command(program: Sequence[str], folder: str, *words: str) -> Any:
     """The JSON document of a command.  Raises RuntimeError."""
     arguments = [*program, *words, "--dir", f"{folder}/cluster", "--json"]
     environment = {**os.environ, "DFS_STATE": f"{folder}/state", "XDG_CONFIG_HOME": folder}
@@ -109,8 +108,8 @@ def command(program: list[str], folder: str, *words: str) -> Any:
 def new_gateway(folder: str, nodes: list[dict[str, Any]]) -> Iterator[str]:
     (port,) = free_ports(1)
     meta = ",".join(node["address"] for node in nodes if node["kind"] == "meta")
-    with Processes("gateway") as run:
-        run.start(
+    with Cluster() as run:
+        run.spawn_logged(
             "gateway",
             [sys.executable, "-c", TWISTD, "-n", "--pidfile=", "dfs-s3", f"--meta={meta}",
              f"--key-file={folder}/cluster/cluster.key", f"--listen=tcp:{port}:interface=127.0.0.1"],

@@ -3,27 +3,23 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, suppress
 from pathlib import Path
-from threading import Event
 from typing import Any
 
 from attrs import define
 
 from bench.chaos.client import FAR_LOGIN
 from bench.chaos.journal import BUCKET, COPY
-from bench.lab.case import CLIENT, LabCase
+from bench.lab.case import CLIENT, Laboratory
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS, address
 from dfs.serve.launching import STOP_LIMIT
-from dfs.test.functional.cluster import end
-from dfs.test.functional.served import Served, is_running
+from dfs.test.harness.processes import Process, end, kill_all, pause, require
 from dfs.test.pieces import ROOT
 
 MACHINES = 3
@@ -43,11 +39,6 @@ SETTLE = 180.0
 """Seconds after a fault within which the cluster must be whole."""
 
 
-def require(condition: object, otherwise: str) -> None:
-    if not condition:
-        raise AssertionError(otherwise)
-
-
 @define(eq=False)
 class Machine:
     """``served`` is None while it is off."""
@@ -55,43 +46,33 @@ class Machine:
     name: str
     host: int
     disks: list[LoopDisk]
-    served: Served | None = None
+    served: Process | None = None
 
     def signal(self, number: signal.Signals) -> list[int]:
         """To all its processes; returns their ids."""
-        pids = list(self.served.family()) if self.served and self.served.process.poll() is None else []
-        for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(pid, number)
-        return pids
+        return self.served.signal(number) if self.served else []
 
 
-class Cluster(LabCase):
-    """The laboratory's harness, used outside a test: ``exits`` ends all that it starts.
-
-    What goes wrong raises AssertionError.
+class Cluster(Laboratory):
+    """The machines, and the programs that use them.
 
     :ivar machines: those that belong to the cluster and are not being retired.
     :ivar programs: the clients and the mirror that should be running, by name.
     """
 
-    def __init__(self, exits: ExitStack) -> None:
-        super().__init__()  # type: ignore[no-untyped-call]
-        self._exits = exits
+    def __init__(self) -> None:
+        super().__init__()
         self.machines: list[Machine] = []
         self.programs: dict[str, subprocess.Popen[bytes]] = {}
         self._machines_made = self._disks_made = 0
 
-    def addCleanup(self, f: Callable[..., object], *args: Any, **kwargs: Any) -> None:  # type: ignore[override]
-        self._exits.callback(f, *args, **kwargs)
-
     def build(self) -> None:
-        """After ``setUp``."""
+        """After ``make_hosts``."""
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
-        self.environment |= SETTINGS | {"DFS_STATE": f"{self.folder}/state", "PYTHONPATH": str(ROOT)}
+        self.environment |= SETTINGS | {"PYTHONPATH": str(ROOT)}
         far_disk = str(self.disk("far").path)
         far = self.start(["--processes", "1", far_disk], self.on(CLIENT), **self._home("far"))
-        self.addCleanup(self.kill_machines, Machine("far", CLIENT, [], far))
+        self.at_end(self.kill_machines, Machine("far", CLIENT, [], far))
         self.ask("disk-key", "create", "disk.key")
         self.environment["DFS_DISK_KEY_FILE"] = f"{self.folder}/disk.key"
         first = self.new_machine()
@@ -141,7 +122,7 @@ class Cluster(LabCase):
     def boot(self, machine: Machine, *flags: str) -> None:
         words = ["--name", machine.name, "--processes", "2", *flags, *(str(disk.path) for disk in machine.disks)]
         machine.served = self.start(words, self.on(machine.host), **self._home(machine.name))
-        self.addCleanup(self.kill_machines, machine)
+        self.at_end(self.kill_machines, machine)
 
     def wait_until_serving(self, machine: Machine) -> None:
         served = machine.served
@@ -151,10 +132,9 @@ class Cluster(LabCase):
 
     def kill_machines(self, *machines: Machine) -> None:
         """SIGKILL to all their processes."""
-        pids = [pid for machine in machines for pid in machine.signal(signal.SIGKILL)]
+        kill_all(*(machine.served for machine in machines if machine.served))
         for machine in machines:
             machine.served = None
-        self.until(lambda: not any(map(is_running, pids)), "the end of the killed processes")
 
     def stop(self, machine: Machine) -> None:
         assert machine.served is not None
@@ -175,9 +155,9 @@ class Cluster(LabCase):
                 list(command), env=self.environment, cwd=self.folder, stdin=subprocess.PIPE, stdout=log, stderr=log
             )
         assert process.stdin is not None
-        self.addCleanup(process.stdin.close)
-        self.addCleanup(process.wait)
-        self.addCleanup(process.kill)
+        self.at_end(process.stdin.close)
+        self.at_end(process.wait)
+        self.at_end(process.kill)
         return process
 
     def start_mirror(self) -> None:
@@ -222,7 +202,7 @@ class Cluster(LabCase):
 
     def watch(self, seconds: float) -> None:
         """Let time pass.  Nothing may have ended that was not told to."""
-        Event().wait(seconds)
+        pause(seconds)
         running = self.programs | {each.name: each.served.process for each in self.machines if each.served}
         for name, process in running.items():
             require(process.poll() is None, f"{name} has ended by itself")
@@ -232,7 +212,7 @@ class Cluster(LabCase):
         latest = time.monotonic() + SETTLE
         while sentence := amiss():
             if time.monotonic() > latest:
-                self.fail(f"after {SETTLE:.0f} s {sentence}\n{self.situation()}")
+                raise AssertionError(f"after {SETTLE:.0f} s {sentence}\n{self.situation()}")
             self.watch(1.0)
 
     def wait_until_whole(self) -> None:

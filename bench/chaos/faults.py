@@ -17,10 +17,11 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from bench.chaos.cluster import Cluster, Machine, require
+from bench.chaos.cluster import Cluster, Machine
 from bench.chaos.rot import flip_bits
 from bench.lab.network import HOSTS
 from dfs.serve.record import CHUNKS, METADATA
+from dfs.test.harness import require
 
 Undo = Callable[[], object]
 LONGEST = 10.0

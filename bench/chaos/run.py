@@ -8,15 +8,16 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
 from attrs import frozen
 
-from bench.chaos.cluster import MIRROR, SCHEME, Cluster, require
+from bench.chaos.cluster import MIRROR, SCHEME, Cluster
 from bench.chaos.faults import LONGEST, Faults
 from bench.chaos.journal import READ_BACK, read_journals
 from bench.chaos.judge import count, judge, never_seen, tracebacks, unavailable
+from dfs.test.harness import require
 
 CLIENTS = ("client-1", "client-2", "client-3")
 LOGS = ("*.out", "*.err")
@@ -50,9 +51,8 @@ def run(
     Raises BadKinds, and SkipTest on a machine that cannot have the laboratory.
     """
     began = time.monotonic()
-    with ExitStack() as exits:
-        cluster = Cluster(exits)
-        cluster.setUp()
+    with Cluster() as cluster:
+        cluster.make_hosts()
         folder, faults = Path(cluster.folder), Faults(cluster, seed, say, kinds, longest)
         try:
             cluster.build()

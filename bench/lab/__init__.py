@@ -4,14 +4,12 @@
     switch.c           the switch between them
     cluster.py         the servers on them, and their client
     case.py            the base of tests that run `dfs serve` on these hosts
-    disks.py           a local cluster with one server on a loop device, and what can happen to that disk
+    disks.py           a file system on a loop device, and what can happen to it
     spinning.py        an emulated spinning disk, with its knobs and counters
     spinning.c         the drive under it
     refill.py          how fast healing fills such a disk
     full_disks.py      `dfs serve` on small loop devices, and the ways to fill them
     slow_disks.py      `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall or sleep
-    transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
-    __main__.py        `python -m bench.lab`: the table of figures
     test_accidents.py  `make lab`: the accidents as tests
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
     test_full_disks.py  `make lab`: full disks never stop a cluster

@@ -13,20 +13,20 @@ from bench.lab.disks import LoopDisk
 from bench.lab.network import Network, NotPermitted
 from bench.lab.spinning import SpinningDisk
 from dfs.test.functional.served import ServeCase
+from dfs.test.harness import ServeCluster, require
 
 CLIENT = 5
 CLONE_NEWNET = 0x40000000
 SIZE = 1500 << 20
 
 
-class LabCase(ServeCase):
-    """The test itself runs on the host ``CLIENT``.  All settings have their defaults."""
+class Laboratory(ServeCluster):
+    """Raises SkipTest where this machine cannot make the hosts or a disk."""
 
-    def setUp(self) -> None:
-        super().setUp()
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("DFS_")}
+    def make_hosts(self) -> None:
+        """From now on the caller runs on the host ``CLIENT``."""
         self.cleanup = ExitStack()
-        self.addCleanup(self.cleanup.close)
+        self.at_end(self.cleanup.close)
         try:
             self.lab = Network(Path(self.folder), self.cleanup)
         except NotPermitted as error:
@@ -44,8 +44,7 @@ class LabCase(ServeCase):
 
     def enter(self, namespace: int) -> None:
         """This thread, and the threads and commands that it starts, use that network."""
-        if ctypes.CDLL(None).setns(namespace, CLONE_NEWNET):
-            self.fail("the network namespace cannot be entered")
+        require(ctypes.CDLL(None).setns(namespace, CLONE_NEWNET) == 0, "the network namespace cannot be entered")
         os.close(namespace)
 
     def disk(self, name: str) -> LoopDisk:
@@ -65,3 +64,12 @@ class LabCase(ServeCase):
         path.mkdir(exist_ok=True)
         disk.path = path
         disk.mount()
+
+
+class LabCase(ServeCase, Laboratory):
+    """The test itself runs on the host ``CLIENT``.  All settings have their defaults."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("DFS_")}
+        self.make_hosts()

@@ -1,17 +1,13 @@
-"""A local cluster with default settings, in which one server's data folder lies on ext4 on a loop device."""
+"""A file system on a loop device, and what can happen to it."""
 
 from __future__ import annotations
 
 import fcntl
-import json
 import os
-import shutil
 import struct
 import subprocess
-import sys
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 
 from bench.lab.network import NotPermitted
 
@@ -123,35 +119,3 @@ class LoopDisk:
         filler, size = self.path / "filler", self.image.stat().st_size
         subprocess.run(["fallocate", "--length", str(size), filler], check=False, capture_output=True)  # what fits
         return filler
-
-
-class DiskCluster:
-    """Four chunk servers and ``members`` metadata servers; the folder of ``node`` is on ``disk``."""
-
-    def __init__(self, folder: Path, node: str, members: int, cleanup: ExitStack) -> None:
-        self.folder, self.disk = folder, LoopDisk(folder, "disk", cleanup)
-        self._environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
-        self._environment |= {"DFS_STATE": str(folder / "state"), "XDG_CONFIG_HOME": str(folder / "config")}
-        cleanup.callback(self.dfs, "cluster", "down")
-        cleanup.callback(self.disk.thaw)
-        self.must("cluster", "up", "-m", str(members), "-s", "4", "--no-gateway")
-        self.must("cluster", "down")
-        self.data = folder / "cluster" / node / "data"
-        shutil.move(self.data, self.disk.path)
-        self.data.symlink_to(self.disk.path / "data")
-        self.must("cluster", "up", "--no-gateway")
-
-    def dfs(self, *words: str) -> subprocess.CompletedProcess[str]:
-        command = [str(Path(sys.executable).with_name("dfs")), "--dir", str(self.folder / "cluster"), *words]
-        return subprocess.run(
-            command, cwd=self.folder, env=self._environment, capture_output=True, text=True, timeout=300, check=False
-        )
-
-    def must(self, *words: str) -> None:
-        """Raises AssertionError with the command's message if it fails."""
-        done = self.dfs(*words)
-        assert not done.returncode, done.stderr
-
-    def status(self) -> dict[str, Any]:
-        document: dict[str, Any] = json.loads(self.dfs("status", "--json").stdout)
-        return document

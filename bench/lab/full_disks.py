@@ -268,7 +268,7 @@ class FullDisksCase(ServeCase):
         def race(length: int) -> None:
             try:
                 self.fill(length)
-            except self.failureException as error:  # for 30 s the other writers took all that rebalancing freed
+            except AssertionError as error:  # for 30 s the other writers took all that rebalancing freed
                 self.assertIn("space is being freed", str(error))
 
         with ThreadPoolExecutor(4) as pool:

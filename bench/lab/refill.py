@@ -20,10 +20,9 @@ from pathlib import Path
 
 from bench.lab.cluster import wait_until
 from bench.lab.spinning import SpinningDisk
-from bench.local import LocalCluster
-from bench.peers.processes import pause
 from dfs.cli.cluster import config, processes
 from dfs.runtime.options import size
+from dfs.test.harness import DFS, Cluster, pause
 
 RATE = 180_000_000  # of the emulated disk
 TARGET = 8e12  # bytes on a disk of 16 TB that is half full
@@ -36,23 +35,24 @@ def main() -> None:
     parser.add_argument("--scheme", default="4+2")
     options = parser.parse_args()
     width = sum(map(int, options.scheme.split("+")))
-    os.environ |= {"DFS_SUSPECT_AFTER": "10s", "DFS_DEAD_AFTER": "20s"}
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the disk is removed then too
     with tempfile.TemporaryDirectory(prefix="dfs-lab-") as folder, ExitStack() as cleanup:
         disk = SpinningDisk(Path(folder), "new", cleanup, size=8 << 30)
-        cluster = cleanup.enter_context(LocalCluster(1, width + 1))
+        cluster = cleanup.enter_context(Cluster(DFS))
+        cluster.command_timeout = 3600
+        os.environ |= {"DFS_SUSPECT_AFTER": "10s", "DFS_DEAD_AFTER": "20s", "DFS_READ_GRACE": "0"}
+        cluster.environment = os.environ | cluster.environment
+        cluster.up(1, width + 1)
         layout = config.read(cluster.dir)
         assert layout is not None
         nodes = {node.name: node for node in layout.nodes}
         old, new = "chunk-1", f"chunk-{width + 1}"
 
         def told(name: str) -> dict[str, int | str]:
-            return next(each for each in cluster.dfs("status")["chunk_servers"] if each["name"] == name)
+            return next(each for each in cluster.document("status")["chunk_servers"] if each["name"] == name)
 
         def kill(name: str) -> None:
-            pid = processes.running_pid(nodes[name])
-            assert pid is not None, f"{name} has ended"
-            os.kill(pid, signal.SIGKILL)
+            cluster.kill(name)
             wait_until(lambda: told(name)["state"] == "dead", 2.0)
 
         kill(new)

@@ -18,8 +18,8 @@ from bench.lab.case import LabCase
 from bench.lab.disks import run
 from bench.lab.network import address
 from bench.lab.spinning import Counts
-from bench.peers.processes import pause
 from dfs.test.functional.served import Traffic
+from dfs.test.harness import pause
 
 SETTLE = 45.0
 """Seconds after a change within which the servers have written all that follows from it: they code the file, give

@@ -1,4 +1,4 @@
-"""Accidents on the kernel's own TCP.  These tests count bytes and read sentences; `python -m bench.lab` has times."""
+"""Accidents on the kernel's own TCP.  These tests count bytes and read sentences."""
 
 import atexit
 from contextlib import ExitStack
@@ -26,10 +26,7 @@ class AccidentTests(SynchronousTestCase):
         self.cluster.make_file(SIZE)
 
     def status(self):
-        return self.cluster.dfs("status").stdout
-
-    def logs(self):
-        return "".join(path.read_text() for path in self.cluster.folder.glob("*.log"))
+        return self.cluster.run_dfs("status").stdout.decode()
 
     def sent_in_download(self, hosts):
         before = self.network.sent(hosts)
@@ -40,7 +37,7 @@ class AccidentTests(SynchronousTestCase):
         """A host that vanishes in an upload is noticed by its missing acknowledgements."""
         self.cluster.upload("a", vanishing=4)
         self.cluster.download("a")
-        self.assertIn("nothing has reached chunk-4", self.logs())
+        self.assertIn("nothing has reached chunk-4", self.cluster.logs())
 
     def test_slow_server(self):
         """A server behind 10 Mbit/s is hardly read from, and it alone is called slow."""
@@ -67,21 +64,21 @@ class AccidentTests(SynchronousTestCase):
             self.network.rate(host, 100)
         self.cluster.upload("b")
         self.cluster.download("a")
-        self.assertEqual([line for line in self.logs().splitlines() if "is slow" in line], [])
+        self.assertEqual([line for line in self.cluster.logs().splitlines() if "is slow" in line], [])
 
     def test_small_mtu(self):
         """Between servers it is worked around and is an alarm; between client and leader the error names it."""
-        self.network.path([self.cluster.leader()], CHUNK, mtu=1400)
+        self.network.path([self.cluster.leading_host()], CHUNK, mtu=1400)
         self.cluster.upload("a")
         self.cluster.download("a")
         wait_until(lambda: "check the MTU" in self.status())
         self.network.path(HOSTS, HOSTS)
         self.network.path([CLIENT], HOSTS, mtu=1400)
-        done = self.cluster.dfs("upload", "--file", "file", "--name", "b")
+        done = self.cluster.run_dfs("upload", "--file", "file", "--name", "b")
         self.assertEqual(done.returncode, 5)
-        self.assertIn("check the MTU", done.stderr)
+        self.assertIn("check the MTU", done.stderr.decode())
 
     def test_unplugged_client(self):
         """When everybody is silent, the error points at the client's own network."""
         self.network.path([CLIENT], HOSTS, loss=1)
-        self.assertIn("own network", self.cluster.dfs("list").stderr)
+        self.assertIn("own network", self.cluster.run_dfs("list").stderr.decode())

@@ -2,40 +2,59 @@
 
 import atexit
 import filecmp
+import json
 import os
 import re
-import tempfile
+import shutil
 import time
 from contextlib import ExitStack
 from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from bench.lab.cluster import wait_until
-from bench.lab.disks import DiskCluster, LoopDisk, run
+from bench.lab.cluster import LONGEST, wait_until
+from bench.lab.disks import LoopDisk, run
 from bench.lab.network import NotPermitted
 from dfs.chunkserver.files.segment_format import MAX_PACKED
+from dfs.test.harness import Cluster
 
 FILES = 20
 LENGTH = MAX_PACKED + 1  # so that each replica is a file of its own, which the tests count
 
 
 class DiskCase(SynchronousTestCase):
+    """Four chunk servers and ``members`` metadata servers.  The data folder of ``node`` is on ``disk``."""
+
     node, members = "chunk-2", 1
 
     def setUp(self):
         self.cleanup = ExitStack()
         self.addCleanup(self.cleanup.close)
         atexit.register(self.cleanup.close)  # trial runs no cleanups when it is interrupted
-        self.folder = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="dfs-lab-")))
+        self.cluster = self.cleanup.enter_context(Cluster())
+        self.cluster.command_timeout = LONGEST
+        self.folder, self.must = Path(self.cluster.folder), self.cluster.dfs
         try:
-            self.cluster = DiskCluster(self.folder, self.node, self.members, self.cleanup)
+            self.disk = LoopDisk(self.folder, "disk", self.cleanup)
         except NotPermitted as error:
             raise SkipTest(str(error)) from error
-        self.disk, self.dfs, self.must = self.cluster.disk, self.cluster.dfs, self.cluster.must
+        self.cleanup.callback(self.cluster.stop_all)
+        self.cleanup.callback(self.disk.thaw)
+        self.cluster.up(self.members, 4)
+        self.must("cluster", "down")
+        self.data = Path(self.cluster.dir, self.node, "data")
+        shutil.move(self.data, self.disk.path)
+        self.data.symlink_to(self.disk.path / "data")
+        self.cluster.heal()
         (self.folder / "files").mkdir()
         self.files = 0
         self.store_files()
+
+    def dfs(self, *words):
+        return self.cluster.run_dfs(*words, "--dir", self.cluster.dir)
+
+    def status(self):
+        return json.loads(self.dfs("status", "--json").stdout)
 
     def store_files(self):
         for number in range(self.files, self.files + FILES):
@@ -44,14 +63,14 @@ class DiskCase(SynchronousTestCase):
         self.must("sync", "files", "dfs:files")
 
     def server(self):
-        status = self.cluster.status()
+        status = self.status()
         return next(each for each in status["chunk_servers"] + status["meta"] if each["name"] == self.node)
 
     def alarms(self):
-        return "\n".join(self.cluster.status()["alarms"])
+        return "\n".join(self.status()["alarms"])
 
     def wait_for_alarm(self, words):
-        wait_until(lambda: f"{self.node}: the disk of {self.cluster.data} {words}" in self.alarms(), 1.0)
+        wait_until(lambda: f"{self.node}: the disk of {self.data} {words}" in self.alarms(), 1.0)
 
     def copies_elsewhere(self):
         return sum(len(list(self.folder.glob(f"cluster/chunk-{n}/data/chunks/*/*/*.chunk"))) for n in (1, 3, 4))
@@ -65,7 +84,7 @@ class DiskCase(SynchronousTestCase):
 class ChunkServerTests(DiskCase):
     def setUp(self):
         super().setUp()
-        while not any(self.cluster.data.glob("chunks/*/*/*.chunk")):  # placement is a draw, and this disk is small
+        while not any(self.data.glob("chunks/*/*/*.chunk")):  # placement is a draw, and this disk is small
             self.assertLess(self.files, 20 * FILES, "no replica is placed on the disk")
             self.store_files()
 
@@ -77,9 +96,9 @@ class ChunkServerTests(DiskCase):
         alarmed = time.monotonic() - began
         fsck = self.dfs("fsck")
         self.assertEqual(fsck.returncode, 1)
-        for output in (fsck.stdout, self.dfs("whatif", "--lose", "chunk-1").stdout):
-            self.assertIn(f"chunk-2: the disk of {self.cluster.data} has failed", output)
-        self.assertIn(f'folder="{self.cluster.data}",state="failed"}} 1', self.dfs("metrics").stdout)
+        for output in (fsck.stdout.decode(), self.dfs("whatif", "--lose", "chunk-1").stdout.decode()):
+            self.assertIn(f"chunk-2: the disk of {self.data} has failed", output)
+        self.assertIn(f'folder="{self.data}",state="failed"}} 1', self.dfs("metrics").stdout.decode())
         wait_until(lambda: self.copies_elsewhere() > before)
         healing = time.monotonic() - began
         print(f"alarm after {alarmed:.0f} s, first copy after {healing:.0f} s ", end="")
@@ -121,9 +140,9 @@ class ChunkServerTests(DiskCase):
         other = LoopDisk(self.folder, "other", self.cleanup)
         run("cp", "-a", self.disk.path / "data", other.path)
         self.cleanup.callback(self.dfs, "cluster", "down")
-        self.cluster.data.unlink()
-        self.cluster.data.symlink_to(other.path / "data")
-        wait_until(lambda: "was mounted again" in "".join(map(Path.read_text, self.cluster.data.parent.glob("*.log"))))
+        self.data.unlink()
+        self.data.symlink_to(other.path / "data")
+        wait_until(lambda: "was mounted again" in "".join(map(Path.read_text, self.data.parent.glob("*.log"))))
         self.must("cluster", "restart", self.node)
         self.assert_returns()
 
@@ -138,8 +157,8 @@ class ChunkServerTests(DiskCase):
     def test_filled(self):
         """A full disk is sound: it is shown as full, uploads go elsewhere, and nothing is copied away."""
         before, filler = self.copies_elsewhere(), self.disk.fill()
-        wait_until(lambda: re.search(rf"(?m){self.cluster.data} .* full$", self.dfs("status").stdout), 1.0)
-        probe = self.cluster.data / "probe"
+        wait_until(lambda: re.search(rf"(?m){self.data} .* full$", self.dfs("status").stdout.decode()), 1.0)
+        probe = self.data / "probe"
         for _ in range(2):
             written = probe.read_bytes()
             wait_until(lambda written=written: probe.read_bytes() != written)
@@ -154,7 +173,7 @@ class MetadataServerTests(DiskCase):
     node, members = "meta-2", 3
 
     def assert_others_go_on(self):
-        wait_until(lambda: self.cluster.status()["leader"] not in (None, self.node), 1.0)
+        wait_until(lambda: self.status()["leader"] not in (None, self.node), 1.0)
         self.must("put", "files/0", "more")
         self.assert_readable()
 

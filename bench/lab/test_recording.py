@@ -5,7 +5,7 @@ import sys
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from bench.lab.cluster import Cluster, laboratory
+from bench.lab.cluster import LinkCluster, laboratory
 from bench.lab.network import SWITCH, NotPermitted
 
 RECORD = """
@@ -21,7 +21,7 @@ sys.stdout.buffer.write(b"".join(packets))
 CONTENT = b"the content " * 100_000
 
 
-def record(cluster: Cluster, name: str) -> bytes:
+def record(cluster: LinkCluster, name: str) -> bytes:
     """All packets between all hosts while a file goes up and down."""
     command = [*cluster.network.on(SWITCH), sys.executable, "-c", RECORD]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as recorder:
@@ -37,10 +37,10 @@ class RecordingTests(SynchronousTestCase):
         """Neither name nor bytes of a user's file are on the network; those of a guest are."""
         try:
             with laboratory() as cluster:
-                (cluster.folder / "file").write_bytes(CONTENT)
+                cluster.file.write_bytes(CONTENT)
                 of_user = record(cluster, "the name 1")
-                cluster.dfs("protect", "off").check_returncode()
-                cluster.dfs("logout").check_returncode()
+                cluster.run_dfs("protect", "off").check_returncode()
+                cluster.run_dfs("logout").check_returncode()
                 of_guest = record(cluster, "the name 2")
         except NotPermitted as error:
             raise SkipTest(str(error)) from error

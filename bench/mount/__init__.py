@@ -1,4 +1,4 @@
-"""The mount under real ``programs``, under file system test ``suites`` and on an ``old_kernel``, and its ``speed``."""
+"""The mount under real ``programs``, under file system test ``suites`` and on an ``old_kernel``."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench.local import LocalCluster
 from dfs.mount.fusermount import unmount
+from dfs.test.harness import Cluster
 
 
 @contextmanager
-def mounted(cluster: LocalCluster, name: str, *flags: str) -> Iterator[tuple[str, int]]:
-    """The folder of a new mount, and its process."""
-    found = cluster.dfs("mount", os.path.join(cluster.folder, name), *flags)
+def mounted(cluster: Cluster, name: str, *flags: str) -> Iterator[str]:
+    """The folder of a new mount."""
+    found = cluster.document("mount", os.path.join(cluster.folder, name), *flags)
     try:
-        yield found["folder"], found["pid"]
+        yield found["folder"]
     finally:
         unmount(found["folder"])

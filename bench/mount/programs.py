@@ -10,10 +10,11 @@ import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
-from bench.local import DFS, LocalCluster
 from bench.mount import mounted
+from dfs.test.harness import DFS, Cluster
 
 SCRIPTS = {
     "tar": "tar c tree > tree.tar; tar xf tree.tar -C a; tar df tree.tar -C b",
@@ -45,7 +46,10 @@ SCRIPTS = {
 
 def main() -> int:
     failed = False
-    with LocalCluster() as cluster, mounted(cluster, "a"), mounted(cluster, "b"):
+    with Cluster(DFS) as cluster, ExitStack() as mounts:
+        cluster.up(3, 3, DFS_READ_GRACE="0")
+        for name in "ab":
+            mounts.enter_context(mounted(cluster, name))
         tree = Path(cluster.folder, "tree")
         shutil.copytree(Path(__file__).parents[2] / "dfs/client", tree, ignore=shutil.ignore_patterns("__pycache__"))
         (tree / "empty").mkdir(0o700)
@@ -58,7 +62,7 @@ def main() -> int:
                 continue
             done = subprocess.run(
                 ["bash", "-exo", "pipefail", "-c", dfs + script], cwd=cluster.folder, input="", capture_output=True,
-                text=True, check=False, timeout=600,
+                env=cluster.environment, text=True, check=False, timeout=600,
             )  # fmt: skip
             failed |= bool(done.returncode)
             print(f"{name}: FAILED\n{done.stdout}{done.stderr[-2000:]}" if done.returncode else f"{name}: ok")

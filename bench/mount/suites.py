@@ -15,10 +15,11 @@ import subprocess
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
-from bench.local import LocalCluster
 from bench.mount import mounted
+from dfs.test.harness import DFS, Cluster
 
 GROUPS = "open unlink mkdir rmdir rename truncate ftruncate symlink utimensat"
 
@@ -78,7 +79,9 @@ def main() -> int:
     if options.pjdfstest and not (options.pjdfstest.parent / "tests").is_dir():
         parser.error(f"there is no folder `tests` beside {options.pjdfstest}")
     flags = ["--allow-other"] if options.pjdfstest else []
-    with LocalCluster(meta=1) as cluster, mounted(cluster, "mount", *flags) as (folder, _):
+    with Cluster(DFS) as cluster, ExitStack() as mounts:
+        cluster.up(1, 3, DFS_READ_GRACE="0")
+        folder = mounts.enter_context(mounted(cluster, "mount", *flags))
         is_right = not options.fsx or fsx(options.fsx, cluster.folder, Path(folder), options.operations)
         if options.pjdfstest:
             os.chmod(cluster.folder, 0o711)  # its tests act as other users

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import argparse
 import shutil
-import signal
 import sys
 from collections import defaultdict
 from collections.abc import Collection
 from pathlib import Path
 
-from bench.s3.sides import Dfs, Minio, Side
+from bench.sides.minio import Minio
+from bench.sides.serve import Dfs
+from bench.sides.side import Side
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.model import Difference, Sequence
 
@@ -70,11 +71,12 @@ def main() -> int:
     options = parser.parse_args()
     if not options.minio:
         parser.error("MinIO is not installed: name it with --minio, or run tools/extras.py")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     size = options.seeds, options.steps
     with Dfs((4,)) as ours:
+        ours.begin()
         unexplained = compare(ours, *size, ()) | compare(ours, *size, OTHER_VERSIONS)
     with Minio((4,), options.minio) as theirs:
+        theirs.begin()
         unexplained |= compare(theirs, *size, ()) - {*OTHER_ANSWERS, *OTHER_VERSIONS, "all versions"}
         unexplained |= compare(theirs, *size, OTHER_VERSIONS) - set(OTHER_ANSWERS)
     print(f"not explained: {'; '.join(sorted(unexplained)) or 'nothing'}")

@@ -17,7 +17,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -33,14 +32,15 @@ from statistics import median
 from botocore.config import Config
 from botocore.session import Session
 
-from bench.s3.minio import Samples, Workload, run
-from bench.s3.sides import BUCKET, Dfs, Minio, Side
+from bench.s3.load import rate
+from bench.sides.minio import Minio
+from bench.sides.serve import Dfs
+from bench.sides.side import BUCKET, Side
 
 DISKS = 4
 FOLDERS = 1000
 BODY = Random(0).randbytes(1024)
-FILLING = Workload("1 KiB", len(BODY), 5000, 64, {})
-MEASURING = Workload("1 KiB", len(BODY), 2000, 16, {})
+BATCH = 5000  # objects between two notes of progress
 
 PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
 FULL, DELIMITED = "full listing, names a second", "listing of 1,000 folders, ms"
@@ -69,24 +69,24 @@ class Store:
         self.side, self.size = side, size
         self.title = f"{side.name}, {size:,} objects"
         self.figures: dict[str, list[float]] = defaultdict(list)
-        self._progress = Path(side.processes.folder, "progress.json")
+        self._progress = Path(side.cluster.folder, "progress.json")
 
     def fill(self, by_copying: bool) -> None:
         side, stored, memory = self.side, 0, 0.0
         if self._progress.exists():
             stored, memory, keys, side.hosts = json.loads(self._progress.read_text())
             side.keys = tuple(keys)
-        through_s3 = min(self.size, FILLING.count) if by_copying else self.size
+        through_s3 = min(self.size, BATCH) if by_copying else self.size
         if stored < through_s3:
             side.start_again() if stored else side.begin()
         while stored < through_s3:
-            numbers, samples = range(stored, min(self.size, stored + FILLING.count)), Samples()
-            run(side, FILLING, "PUT", [f"{BUCKET}/{key_of(number)}" for number in numbers], BODY, samples)
+            numbers = range(stored, min(self.size, stored + BATCH))
+            speed = rate(side, "PUT", [f"{BUCKET}/{key_of(number)}" for number in numbers], BODY, 64)
             stored, memory = numbers.stop, max(memory, now := side.memory())
             self._progress.write_text(json.dumps([stored, memory, side.keys, side.hosts]))
-            print(f"{self.title}: {stored:,} stored, {samples.rates[0]:.0f} a second, {now:.0f} MiB", file=sys.stderr)
+            print(f"{self.title}: {stored:,} stored, {speed:.0f} a second, {now:.0f} MiB", file=sys.stderr)
         self.figures[FILL_MEMORY].append(memory)
-        side.processes.stop_all()
+        side.stop()
         if stored < self.size:
             self._copy(range(stored, self.size))
             self._progress.write_text(json.dumps([self.size, memory, side.keys, side.hosts]))
@@ -112,8 +112,7 @@ class Store:
         new = [f"new/{draw.getrandbits(80):020x}" for _ in range(requests)]
         old = [key_of(draw.randrange(self.size)) for _ in range(requests)]
         for row, method, keys in ((PUT, "PUT", new), (GET, "GET", old)):
-            run(self.side, MEASURING, method, [f"{BUCKET}/{key}" for key in keys], BODY, samples := Samples())
-            found[row] = samples.rates[0]
+            found[row] = rate(self.side, method, [f"{BUCKET}/{key}" for key in keys], BODY, 16)
         folders = len({key_of(number)[:8] for number in range(min(self.size, 100 * FOLDERS))})
         found[DELIMITED] = 1000 * self._list(folders, rb"<CommonPrefixes>", Delimiter="/")
         if not turn:
@@ -169,7 +168,7 @@ def _options(words: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--folder", help="keep the stores here")
     parser.add_argument("--copy", action="store_true", help="fill MinIO's stores by copying files on its disks")
     parser.add_argument("--rounds", type=int, default=5, help="0 only fills the stores")
-    parser.add_argument("--requests", type=int, default=MEASURING.count, help="PUTs and GETs in each round")
+    parser.add_argument("--requests", type=int, default=2000, help="PUTs and GETs in each round")
     options = parser.parse_args(words)
     if options.rounds < 0 or min(options.requests, *options.sizes) < 1:
         parser.error("--sizes and --requests must be positive, and --rounds must not be negative")
@@ -180,7 +179,6 @@ def _options(words: list[str] | None) -> argparse.Namespace:
 
 def main(words: list[str] | None = None) -> None:
     options = _options(words)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     program, stores = os.path.abspath(shutil.which(options.minio) or ""), []
     with ExitStack() as stack:
         top = os.path.abspath(options.folder or stack.enter_context(tempfile.TemporaryDirectory(prefix="dfs-scale-")))
@@ -188,7 +186,7 @@ def main(words: list[str] | None = None) -> None:
             for size in options.sizes:
                 folder = f"{top}/{name}-{size}"
                 side = Dfs((DISKS,), folder=folder) if name == "dfs" else Minio((DISKS,), program, folder)
-                stack.callback(side.end)
+                stack.enter_context(side)
                 stores.append(Store(side, size))
                 stores[-1].fill(options.copy and name == "minio")
         if options.rounds:

@@ -22,8 +22,8 @@ from pathlib import Path
 
 from attrs import evolve
 
-from bench.peers.processes import pause, wait
-from bench.s3.sides import BUCKET, Dfs
+from bench.sides.serve import Dfs
+from bench.sides.side import BUCKET
 from dfs.disk.real import RealDisk
 from dfs.kv.convert import convert
 from dfs.kv.engines import SEMIDBM, SQLITE
@@ -35,6 +35,7 @@ from dfs.metaserver.tables.schema import FILES, HEAD, NAMES, USAGE
 from dfs.protocol.messages.folders import top_folder
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.survivor import open_log
+from dfs.test.harness import pause, wait
 
 MODEL = f"{BUCKET}/model"
 IN_A_FOLDER = 10_000
@@ -153,7 +154,7 @@ class Jobs:
         began, newest = time.monotonic(), max(self.applied())
         while not (self._side.is_whole() and min(self.applied()) >= newest):
             if (waited := time.monotonic() - began) > LONGEST_JOB:
-                raise TimeoutError(f"the member was not replaced:\n{self._side.processes.log('m0')}")
+                raise TimeoutError(f"the member was not replaced:\n{self._side.logs()}")
             pause(2 + waited / 100)  # each look takes a CPU second
 
     def run(self) -> None:
@@ -174,7 +175,7 @@ class Jobs:
         shutil.rmtree(self.members()[-1])
         self.measure("start without one member", self.start_without_a_member, is_serving=False)
         self.measure("a lost member is replaced", self.wait_for_members)
-        if "differ" in (log := side.processes.log("m0")):
+        if "differ" in (log := side.logs()):
             raise RuntimeError(f"the new member has other tables:\n{log}")
         self.measure("`dfs meta backup`", lambda: side.command("meta", "backup"))
 
@@ -187,6 +188,7 @@ def main(words: list[str] | None = None) -> None:
         parser.error("--files must be positive")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     with Dfs((4,)) as side:
+        side.begin()
         (jobs := Jobs(side, options.files)).run()
     print(f"| with {options.files:,} files | seconds | longest upload meanwhile, s | memory, MiB |\n|---|---|---|---|")
     print("\n".join(jobs.rows))

@@ -1,0 +1,6 @@
+"""The systems that the benchmarks compare, each started through dfs.test.harness.
+
+side       what they share, and the network namespace that they run in
+serve      `dfs serve`
+minio      MinIO
+"""

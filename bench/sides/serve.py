@@ -1,0 +1,59 @@
+"""`dfs serve` at its defaults."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+from typing import Any
+
+from bench.sides.side import Side
+from dfs.serve.members import VOTERS
+
+
+class Dfs(Side):
+    """It obeys the DFS_ settings of this process, so that one can be tried."""
+
+    name = "dfs"
+
+    def __init__(self, machines: Sequence[int], folder: str = "") -> None:
+        super().__init__(machines, folder)
+        self.cluster.dir = self.disks[0][0]
+        self.cluster.command_timeout = 4 * 3600  # for jobs on millions of files
+        self.cluster.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
+
+    def start(self, is_new: bool) -> None:
+        self.launch(is_new)
+        self.until(self.is_whole)
+
+    def launch(self, is_new: bool = False) -> None:
+        """Start all machines, without waiting for their servers."""
+        for at, (host, disks) in enumerate(zip(self.hosts, self.disks, strict=True)):
+            join = ["--join", self.command("invite")["invitation"]] if is_new and at else []
+            words = ["--any-folder", "--address", host, "--name", f"m{at}", *join, *disks]
+            self.running.append(self.cluster.start(words))
+            if is_new:
+                self.cluster.serving(self.running[-1])
+        if is_new:
+            login = self.command("login", "--s3")
+            self.keys = login["access_key_id"], login["secret_access_key"]
+
+    def settle(self) -> None:
+        if obstacle := self.command("redundancy", "--wait")["obstacle"]:
+            raise RuntimeError(f"dfs cannot code its files: {obstacle}")
+
+    def is_whole(self) -> bool:
+        """Whether all disks are alive, and the metadata members vote and are on different machines where possible."""
+        status = self.cluster.status()
+        voters = [
+            each["address"].rpartition(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")
+        ]
+        is_spread = len(voters) == len(status["meta"]) == VOTERS and len(set(voters)) == len(self.hosts)
+        return is_spread and sum(each["state"] == "alive" for each in status["chunk_servers"]) == sum(
+            map(len, self.disks)
+        )
+
+    def command(self, *words: str) -> Any:
+        """What `dfs` prints as JSON; a list if that is several lines."""
+        lines = self.cluster.dfs(*words, "--json", data=b"").splitlines()
+        return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]

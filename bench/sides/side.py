@@ -1,0 +1,123 @@
+"""One side of a comparison: a storage system that runs on this machine."""
+
+from __future__ import annotations
+
+import hmac
+import os
+import re
+import sys
+import time
+from collections.abc import Callable, Sequence
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Self
+
+from dfs.gateway.s3.auth.signature import REGION, moment_of, presign
+from dfs.test.harness import DFS, Process, ServeCluster, wait
+from dfs.test.harness.processes import kill_all
+
+BUCKET = "bench"
+PRIVATE = "10.77.0.1"  # exists only in the namespace of enter_own_network
+
+
+def enter_own_network(module: str) -> None:
+    """Start this program again in a network namespace that has only loopback, with PRIVATE as a further address.  In a
+    container, a MinIO of several processes does not start on 127.0.0.0/8."""
+    if "BENCH_OWN_NETWORK" not in os.environ:
+        setup = f'ip link set lo up && ip address add {PRIVATE}/32 dev lo && BENCH_OWN_NETWORK=1 exec "$@"'
+        unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+        os.execvp("unshare", [*unshare, "sh", "-c", setup, "sh", sys.executable, "-m", module, *sys.argv[1:]])
+
+
+class Side:
+    """Use it with ``with``.  After :meth:`begin` it has the bucket BUCKET.
+
+    :param machines: how many disks each machine has.
+    :param folder: for the disks, which are then kept.
+    :ivar name: as shown in tables.
+    """
+
+    name = ""
+    port = 9000
+    keys = ("bench", "bench-secret")
+
+    def __init__(self, machines: Sequence[int], folder: str = "") -> None:
+        self.cluster = ServeCluster(DFS, folder)
+        self.cluster.environment = {"PATH": os.environ["PATH"], "HOME": self.cluster.folder}
+        self.hosts = [self.cluster.address(number + 1) for number in range(len(machines))]
+        self.disks = [[self.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
+        self.running: list[Process] = []
+
+    def __enter__(self) -> Self:
+        self.cluster.__enter__()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        try:
+            kill_all(*self.running)
+        finally:
+            self.cluster.__exit__()
+
+    @property
+    def url(self) -> str:
+        return f"http://{self.hosts[0]}:{self.port}"
+
+    def path(self, name: str) -> str:
+        """A folder, which is made if it is missing."""
+        os.makedirs(path := os.path.join(self.cluster.folder, name), exist_ok=True)
+        return path
+
+    def spawn(self, name: str, *command: str) -> None:
+        self.running.append(self.cluster.spawn_logged(name, command))
+
+    def logs(self) -> str:
+        """The last words of its programs."""
+        return "\n".join((each.out + each.errors)[-2000:] for each in self.running)
+
+    def until(self, condition: Callable[[], object]) -> None:
+        wait(condition, self.name, situation=self.logs)
+
+    def start(self, is_new: bool) -> None:
+        """Start all machines."""
+        raise NotImplementedError
+
+    def begin(self) -> None:
+        self.start(is_new=True)
+        self.wait_for("PUT", BUCKET)
+
+    def stop(self) -> None:
+        while self.running:
+            self.running.pop().stop()
+
+    def start_again(self) -> None:
+        self.start(is_new=False)
+        self.wait_for("PUT", f"{BUCKET}/restarted")
+
+    def settle(self) -> None:
+        """Wait until it has done the work that it put off while it stored objects."""
+
+    def wait_for(self, method: str, name: str) -> None:
+        def succeeds() -> bool:
+            connection = HTTPConnection(self.hosts[0], self.port, timeout=30)
+            try:
+                connection.request(method, self.links(method, [name])[0], b"x" if "/" in name else b"")
+                return connection.getresponse().status == 200
+            except (OSError, HTTPException):
+                return False
+            finally:
+                connection.close()
+
+        self.until(succeeds)
+
+    def links(self, method: str, names: list[str]) -> list[str]:
+        """The signed path and query for each name."""
+        now, url, key = time.time(), f"http://{self.hosts[0]}:{self.port}", f"AWS4{self.keys[1]}".encode()
+        for part in (moment_of(now)[:8], REGION, "s3", "aws4_request"):
+            key = hmac.digest(key, part.encode(), "sha256")
+        return [presign(method, url, name, self.keys[0], key, now, 3600).removeprefix(url) for name in names]
+
+    def memory(self) -> float:
+        """The proportional set size of all its processes, in MiB."""
+        pids = [pid for each in self.running for pid in each.family()]
+        texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
+        return sum(int(re.findall(r"^Pss: +(\d+)", text, re.MULTILINE)[0]) for text in texts) / 1024
