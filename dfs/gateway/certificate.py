@@ -54,7 +54,7 @@ class Certificate:
     """
 
     def __init__(self, source: Source, complaint: str = "") -> None:
-        """Blocks; raises SettingError."""
+        """Load the certificate from ``source``.  Blocks; raises SettingError."""
         self._source, self._complaint = source, complaint
         self.pem = source()
         self.context = self._newest = self._load(self.pem)
@@ -88,7 +88,7 @@ class Certificate:
             self._trouble = str(error)
 
     def keep_fresh(self, runtime: Runtime) -> None:
-        """Refresh it from now on."""
+        """Start reloading the certificate periodically."""
         loop = LoopingCall(runtime.threads.run, self.refresh)
         loop.clock = runtime.reactor
         running = loop.start(CHECK_INTERVAL, now=False)
@@ -96,7 +96,7 @@ class Certificate:
 
 
 def from_files(certificate_file: str, key_file: str) -> Certificate:
-    """From PEM files; the first may hold a chain. Blocks; raises SettingError."""
+    """Load a certificate and its key from PEM files.  The first may hold a chain.  Blocks; raises SettingError."""
     paths = list(dict.fromkeys(map(os.path.abspath, (certificate_file, key_file))))
     return Certificate(
         lambda: b"\n".join(map(_read, paths)),

@@ -109,12 +109,12 @@ class Request:
 
     @property
     def has_length(self) -> bool:
-        """Whether it says how long its body is, or sends it in chunks."""
+        """Whether the request has a Content-Length or a chunked body."""
         return "content-length" in self.headers or "transfer-encoding" in self.headers
 
     @property
     def length(self) -> int | None:
-        """Of the body; None where it comes in chunks."""
+        """The length of the body, or None if it is chunked."""
         return None if "transfer-encoding" in self.headers else int(self.headers.get("content-length", 0))
 
     async def read(self, limit: int) -> bytes:
@@ -182,7 +182,8 @@ class HttpServer:
         self._all_connections, self._all_guests = (self.memory.ledger[n] for n in (Column.CONNECTIONS, Column.GUESTS))
 
     def factory(self, tls: ssl.SSLContext | None, stays: bool = False) -> Any:
-        """For one port.
+        """
+        A protocol factory for one listening port.
 
         :param stays: its connections are not handed over.
         """
@@ -334,7 +335,7 @@ class HttpConnection(protocol.Protocol):
         self.cut()
 
     async def _exchange(self) -> bool:
-        """One request and its response; whether another may follow."""
+        """Serve one request.  Returns whether the connection may be kept alive."""
         server = self._server
         self.idle_since = self.began = self._reactor.seconds()
         self.share = Share(server.memory)
@@ -476,10 +477,12 @@ class HttpConnection(protocol.Protocol):
                 await self._transmit(self._outgoing.read())
 
     async def _transmit(self, *pieces: bytes) -> None:
-        """Return when the kernel has all of it.
+        """
+        Send the pieces, and return once the kernel has accepted them all.
 
         The bytes go straight to the socket, which saves the transport's two copies.  When the socket is full the
-        transport gets one byte, and so tells us when there is room again, or that the connection is lost."""
+        transport gets one byte, and so tells us when there is room again, or that the connection is lost.
+        """
         rest = rest_of(list(pieces), 0)
         while rest:
             if self._gone:
@@ -506,8 +509,10 @@ class HttpConnection(protocol.Protocol):
     # ---- waiting for the client
 
     async def _wait(self, end: float) -> None:
-        """Until something happens on the connection, or it is time to look again.  Raises ClientGone from ``end``
-        on; sooner where a silent client holds memory that another request waits for."""
+        """
+        Wait for an event on the connection, or for the next periodic check.  Raises ClientGone from ``end`` on; sooner
+        where a silent client holds memory that another request waits for.
+        """
         left = end - self._reactor.seconds()
         is_in_the_way = self.share.is_wanted and left <= IDLE - STALLED
         if self._gone or left <= 0 or is_in_the_way:

@@ -212,7 +212,8 @@ class LargeShares:
 
 
 class Pool:
-    """Those who wait are served in the order of asking.
+    """
+    The memory budget that requests share.  Waiters are served first come, first served.
 
     :ivar held: the bytes that requests hold.
     :ivar downloading: those of them that downloads hold.

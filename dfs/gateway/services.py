@@ -26,7 +26,7 @@ _log = Logger()
 
 
 def key_login(key_file: str) -> Login:
-    """Blocks; raises DFSError, DiskError."""
+    """The admin login that derives from a cluster key file.  Blocks; raises DFSError, DiskError."""
     return admin_login(read_key_file(RealDisk(), key_file))
 
 
@@ -78,7 +78,7 @@ class Services:
         return self.http.in_flight
 
     async def health(self, counts: bool = True) -> Health:
-        """As it holds for the files that this gateway stores.  Raises DFSError."""
+        """The cluster's health, for the replication that this gateway uses.  Raises DFSError."""
         return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def client(self) -> Client:

@@ -98,7 +98,7 @@ class Options(DaemonOptions):
         self.certificate = self._certificate(config)
 
     def _login(self) -> tuple[logins.Login, str]:
-        """And the key file, where it follows from one."""
+        """The gateway's login, and the path of the key file that it derives from, or ""."""
         if not self["key-file"] and (login := logins.given()):
             return login, ""
         if not (named := self["key-file"] or os.environ.get("DFS_KEY_FILE")):

@@ -149,7 +149,8 @@ def _status_line(status: int) -> str:
 
 
 class ResponseFramer:
-    """One response.  Its methods raise ValueError for one that the client would misread.
+    """
+    Frames one HTTP response.  Its methods raise ValueError for a response that the client would misread.
 
     :param length: of the body, None where only its end will tell.
     :param head_only: it answers HEAD.

@@ -95,7 +95,7 @@ class Outbox:
         return len(piece)
 
     def flush(self) -> None:
-        """Only :meth:`send` sends."""
+        """Do nothing: bytes leave only through :meth:`send`."""
 
     async def send(self, reactor: Any) -> None:
         """Return when the client has taken all that was written."""
@@ -131,7 +131,7 @@ async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
 
 
 async def _contents(call: Call) -> Contents:
-    """Raises HttpError for whatever can be refused before the first byte."""
+    """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
     chosen, folder = selection(call), call.text("folder")
     (lister, reader), user = await _readers(call, folder), (await call.fs.users.whoami()).user
     names, size, memory = [], 0, 0

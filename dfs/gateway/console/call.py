@@ -59,7 +59,7 @@ class Call:
 
 
 def argument(document: object, key: str, kind: type[T]) -> T:
-    """Raises HttpError."""
+    """A field of a JSON request.  Raises HttpError if it is missing or of another type."""
     value = document.get(key) if isinstance(document, dict) else None
     if not isinstance(value, kind):
         raise HttpError(400, f"The request needs the field {key}, of type {kind.__name__}.")
@@ -101,7 +101,7 @@ def sentence_of(error: Exception) -> str:
 
 
 async def read_json(request: Request) -> object:
-    """Raises HttpError."""
+    """Read and parse a JSON body.  Raises HttpError."""
     return _json(await request.read(MAX_BODY))
 
 

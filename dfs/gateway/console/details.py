@@ -97,6 +97,6 @@ def _version_document(version: KeptVersion) -> Document:
 
 
 async def versions(call: Call) -> Document:
-    """As `dfs versions`."""
+    """List the versions of a file, as `dfs versions` does."""
     kept = await call.fs.history.versions(call.text("name"))
     return {"versions": [_version_document(each) for each in kept[:MAX_VERSIONS]], "count": len(kept)}

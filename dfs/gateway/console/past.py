@@ -80,7 +80,9 @@ async def find_moment(call: Call) -> Document:
 
 
 async def _differences(call: Call, after: str | None) -> AsyncIterator[Difference]:
-    """Of the chosen names, between the moment of the request and the token ``after``.  None is the present."""
+    """
+    Yield how the selected names differ between the request's moment and the token ``after``.  None is the present.
+    """
     token = call.text("moment")
     for name in selection(call):
         later = None if after is None else moment_of(after, name)

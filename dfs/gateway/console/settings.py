@@ -107,7 +107,9 @@ def _scheme_document(scheme: Scheme, layout: Layout) -> Document:
 
 
 async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
-    """Only admins learn of the schemes that fit, and of the conversions."""
+    """
+    A bucket's redundancy, for its settings page.  Only admins learn of the schemes that fit, and of the conversions.
+    """
     own, default = [await call.fs.folders.redundancy(each) for each in (folder, "")]
     scheme, is_own = _scheme_of(own.policy), own.policy is not None and own.folder == folder
     layout = (await call.fs.monitor.health(counts=False)).layout
@@ -128,7 +130,7 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
 
 
 async def overview(call: Call) -> Document:
-    """All settings, and in ``may`` the rights of the user.  What the user may not see is None."""
+    """A bucket's settings, with the user's rights in ``may``.  What the user may not see is None."""
     fs, folder = call.fs, _bucket(call)
     info, user = await fs.folders.info(folder), (await fs.users.whoami()).user
     snapshots, settings = await past.snapshots_of(fs, folder), info.settings
@@ -164,7 +166,7 @@ async def overview(call: Call) -> Document:
 
 
 async def set_redundancy(call: Call) -> Document | None:
-    """As `dfs redundancy`.  An empty scheme follows the cluster's default."""
+    """Set a bucket's scheme, as `dfs redundancy` does.  An empty scheme follows the cluster's default."""
     folder, word, folders = _bucket(call), call.text("scheme").strip(), call.fs.folders
     chosen, machines = Scheme.parse(word) if word else None, (await folders.coding()).machines
     if chosen:
@@ -180,7 +182,7 @@ async def set_redundancy(call: Call) -> Document | None:
 
 
 async def set_window(call: Call) -> Document | None:
-    """As `dfs history set --keep`."""
+    """Set a bucket's history window, as `dfs history set --keep` does."""
     folder, keep = _bucket(call), _age(call, "keep")
     window = (await call.fs.folders.info(folder)).settings.history.window_ms / 1000
     if keep < window and not _is_confirmed(call):
@@ -205,7 +207,7 @@ async def delete_snapshot(call: Call) -> Document | None:
 
 
 async def set_schedule(call: Call) -> None:
-    """As `dfs snapshot schedule`.  A count of 0 ends the schedule with this period."""
+    """Schedule snapshots, as `dfs snapshot schedule` does.  A count of 0 ends the schedule with this period."""
     folder, every_ms = _bucket(call), milliseconds(parse_age(call.text("every")))
     if not 0 <= (count := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
         raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
@@ -223,7 +225,7 @@ async def set_versioning(call: Call) -> None:
 
 
 async def set_locking(call: Call) -> Document | None:
-    """As `dfs lock enable`.  With the mode "none" new versions are locked only on request."""
+    """Enable object lock, as `dfs lock enable` does.  With the mode "none" new versions are locked only on request."""
     folder, mode = _bucket(call), LockMode.__members__.get(call.text("mode").upper())
     if mode is None:
         raise HttpError(400, "The mode of a lock is governance, compliance or none.")
@@ -243,7 +245,10 @@ async def set_locking(call: Call) -> Document | None:
 
 
 async def set_expiry(call: Call) -> Document | None:
-    """As `dfs expire`, or for the one ``rule`` of that name, which keeps its filter.  Without an age it removes."""
+    """
+    Set an expiry rule, as `dfs expire` does, or change the named ``rule`` and keep its filter.  Without an age the rule
+    is removed.
+    """
     folder, prefix = _bucket(call), call.text("prefix")
     after, versions_after = _age(call, "after"), _age(call, "versions_after")
     name, only = _optional(call, "rule"), _filter(call)
@@ -267,7 +272,7 @@ async def set_expiry(call: Call) -> Document | None:
 
 
 async def set_cors(call: Call) -> Document | None:
-    """As `dfs cors --allow`, or without origins as `dfs cors --off`."""
+    """Set the allowed origins, as `dfs cors --allow` does.  No origins turns CORS off."""
     folder, rules = _bucket(call), allowing(call.text("origins").replace(",", " ").split())
     if origins_of(await call.fs.folders.cors(folder)) is None and not _is_confirmed(call):
         return {"ask": "A program has set rules with their own methods or headers. This replaces all of them."}
@@ -276,7 +281,10 @@ async def set_cors(call: Call) -> Document | None:
 
 
 async def add_mirror(call: Call) -> None:
-    """As `dfs mirror add`.  The cluster never talks to a target, so the page then shows the command that copies."""
+    """
+    Add a mirror, as `dfs mirror add` does.  The cluster never talks to a target, so the page then shows the command
+    that copies.
+    """
     await call.fs.mirrors.add(call.text("name").strip(), _bucket(call), user=call.text("user").strip())
 
 
@@ -289,7 +297,7 @@ async def remove_mirror(call: Call) -> Document | None:
 
 
 async def confirm_deletes(call: Call) -> Document | None:
-    """As `dfs mirror confirm`."""
+    """Confirm a mirror's held deletes, as `dfs mirror confirm` does."""
     name = call.text("name")
     if not _is_confirmed(call):
         return {"ask": "The target may hold the last copy of these files. If they went by mistake, restore them here."}
@@ -298,12 +306,12 @@ async def confirm_deletes(call: Call) -> Document | None:
 
 
 async def public(call: Call) -> Document:
-    """As `dfs public`."""
+    """List the public prefixes, as `dfs public` does."""
     return {"rules": _rule_documents(await call.fs.users.public())}
 
 
 async def set_public(call: Call) -> Document | None:
-    """As `dfs public --allow`, or without rights as `dfs public --off`."""
+    """Make a prefix public, as `dfs public --allow` does.  No rights makes it private."""
     prefix, words = call.text("prefix"), call.text("rights")
     rights = parse_rule(f":{words}").rights if words else 0
     if rights & (Right.WRITE | Right.DELETE) and not _is_confirmed(call):

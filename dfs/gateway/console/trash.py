@@ -71,7 +71,8 @@ class _Search:
         self.stopped_at, self.is_cut = "", False
 
     async def newest(self, text: str = "", after: str = "") -> list[Gone]:
-        """Those whose names contain the text, the newest first.
+        """
+        The deleted files whose names contain ``text``, newest first.
 
         :param after: go on where a former search stopped.  That one has covered the trash.
         """
@@ -85,7 +86,7 @@ class _Search:
         return sorted([*reversed(found), *hidden], key=lambda each: -each.at_ms)
 
     async def all(self) -> AsyncIterator[Gone]:
-        """In no order."""
+        """Yield all deleted files, in no particular order."""
         for found in (self._in_trash(), self._behind_markers("", None)):
             async for each in found:
                 yield each
@@ -257,7 +258,10 @@ async def _had_name(fs: Client, file_id: int, name: str) -> bool:
 
 
 async def restore(call: Call) -> None:
-    """As `dfs trash restore`: a file's own name needs the right to write, and any other the rights of a move."""
+    """
+    Restore files, as `dfs trash restore` does.  The former name needs the right to write, and any other the rights of a
+    move.
+    """
 
     async def one(name: str, version: int) -> None:
         try:

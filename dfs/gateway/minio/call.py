@@ -22,7 +22,7 @@ NO_USER, NO_POLICY = "XMinioAdminNoSuchUser", "XMinioAdminNoSuchPolicy"
 
 
 class AdminError(S3Error):
-    """With one of MinIO's codes, by which `mc` and other tools decide."""
+    """An error with one of MinIO's admin codes, which `mc` and other tools act on."""
 
     def __init__(self, status: int, code: str, sentence: str) -> None:
         super().__init__(code, sentence)
@@ -85,7 +85,10 @@ class AdminCall:
         return Fields.parse(seal.open(await self._key(seal), self.body), "the request").only(*known)
 
     async def sealed(self, document: object) -> Response:
-        """PBKDF2 is enough: whoever sees the request can test guesses against its signature much faster."""
+        """
+        A response with an encrypted JSON body.  PBKDF2 is enough: whoever sees the request can test guesses against its
+        signature much faster.
+        """
         runtime = self.services.runtime
         seal = Seal(runtime.entropy(32), PBKDF2_AES, runtime.entropy(8))
         body = seal.close(await self._key(seal), json.dumps(document).encode())

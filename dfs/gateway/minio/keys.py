@@ -21,7 +21,10 @@ def _id(key: KeyInfo) -> str:
 
 
 def _further(call: AdminCall, account: Account) -> list[KeyInfo]:
-    """Without the key that signed: a script that removes all of root's service accounts must not lock itself out."""
+    """
+    A user's service accounts.  The signing key is left out, so that a script that removes them all cannot lock itself
+    out.
+    """
     return [key for key in account.keys if _id(key) not in (account.user.name, call.access_key)]
 
 

@@ -78,7 +78,7 @@ async def replace(call: AdminCall) -> Response:
 
 
 async def entities(call: AdminCall) -> Response:
-    """Who has which policy."""
+    """List which users have which policies."""
     if call.parameters("group"):
         raise AdminError(501, "NotImplemented", NO_GROUPS)
     users, policies = set(call.parameters("user")), set(call.parameters("policy"))

@@ -37,7 +37,7 @@ class Seal:
 
     @classmethod
     def of(cls, body: bytes) -> Seal:
-        """Raises BadRequest."""
+        """Parse the header of an encrypted body.  Raises BadRequest."""
         if len(body) < HEAD + TAG or body[32] > PBKDF2_AES:
             raise BadRequest("the body is not encrypted as `mc` does it")
         return cls(body[:32], body[32], body[33:HEAD])
@@ -51,7 +51,7 @@ class Seal:
         return b"".join((self.salt, bytes([self.method]), self.nonce, *fragments))
 
     def open(self, key: bytes, body: bytes) -> bytes:
-        """Raises BadRequest."""
+        """Decrypt a body.  Raises BadRequest."""
         try:
             return b"".join(
                 self._cipher(key).decrypt(*each) for each in self._fragments(key, body[HEAD:], FRAGMENT + TAG)

@@ -24,7 +24,7 @@ _log = Logger()
 
 
 def to_share(owed: Iterable[Notice]) -> tuple[AllClear, ...]:
-    """Those that pass to the next sender.  The end of an outage is told by the gateway that told of it."""
+    """The owed all-clears to hand to the next sender.  The end of an outage is told by the gateway that told of it."""
     shared = (AllClear(each.kind, _cut(each.subject), _cut(each.message)) for each in owed if each.kind != OUTAGE)
     return tuple(shared)[:MAX_OWED]
 
@@ -38,7 +38,10 @@ def _cut(text: str) -> str:
 
 
 class AllClearFile:
-    """One file for each cluster and gateway.  If it cannot be used, that is logged and notices go on without it."""
+    """
+    Saves the owed all-clears, in one file for each cluster and gateway.  If it cannot be used, that is logged and
+    notices go on without it.
+    """
 
     def __init__(self, disk: IDisk, threads: IThreads, state_folder: str) -> None:
         self._disk, self._threads, self._folder = disk, threads, f"{state_folder}/notices"

@@ -43,7 +43,10 @@ def document(notice: Notice, cluster: str, gateway: str, now: float) -> dict[str
 
 
 def deliver(target: NotifyTarget, fields: dict[str, str]) -> str:
-    """Returns why it failed, or "" if the target took it.  A heartbeat is a GET, without the fields."""
+    """
+    Send a notice to a target.  Returns why it failed, or "" if the target took it.  A heartbeat is a GET, without the
+    fields.
+    """
     if target.is_command:
         return _failure(partial(_run, target.text, fields))
     if target.is_heartbeat:

@@ -64,7 +64,7 @@ class _Watched:
     worse_is_news: float = 0.0
 
     def see(self, problem: Problem, now: float) -> bool:
-        """Returns whether to tell of it now."""
+        """Record that the problem is present.  Returns whether a notice is due now."""
         self.latest, self.absence = problem, _Absence(now)
         is_grave = problem.tone is Tone.MISSING
         if self.told is not None and not (is_grave and now >= self.worse_is_news):

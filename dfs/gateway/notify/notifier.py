@@ -188,7 +188,10 @@ class Notifier:
         return self._health.problems, Evidence(self._health, await self._gateways())
 
     async def _gateways(self) -> set[str]:
-        """Those that run, as far as an all-clear depends on it.  A new leader misses no gateway that it never heard."""
+        """
+        The names of the running gateways.  The leader is asked only if an all-clear depends on them.  A new leader
+        misses no gateway that it never heard.
+        """
         if any(each.kind == ProblemKind.GATEWAY and each.subject != self._name for each in self._problems.owed()):
             with suppress(DFSError):
                 return {self._name, *await within(self._services, WAIT, self._ask_gateways())}
@@ -198,7 +201,7 @@ class Notifier:
         return [each.name for each in await (await self._services.client()).monitor.gateways()]
 
     async def _send(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
-        """In order, until one fails.  A test is tried once."""
+        """Send a target's queued notices in order, until one fails.  A test is tried once."""
         outbox.is_sending = True
         try:
             if outbox.wants_test:

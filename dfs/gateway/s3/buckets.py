@@ -25,7 +25,7 @@ MAX_BUCKETS = 10_000  # of one page
 
 
 async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
-    """Also those in which every name is deleted and only versions are left."""
+    """Yield the top folders, including those that hold only noncurrent versions."""
     page = VersionPage((), (), True, "", None)
     try:
         while page.more:
@@ -39,7 +39,7 @@ async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
 
 
 async def list_buckets(call: Call) -> Response:
-    """Those in which the user has any right."""
+    """List the buckets in which the user has any right."""
     limit = number(call.query.get("max-buckets", str(MAX_BUCKETS)), "max-buckets", 1, MAX_BUCKETS)
     prefix, after = call.query.get("prefix"), call.query.get("continuation-token", "")
     visible, token = await call.visible(Action.SEE_BUCKET | Action.LIST), None
@@ -57,7 +57,7 @@ async def list_buckets(call: Call) -> Response:
 
 
 async def create_bucket(call: Call) -> Response:
-    """It succeeds for a bucket that the user has already: rclone and Arrow ask before each write."""
+    """Create a bucket.  It succeeds for a bucket that the user has already: rclone and Arrow ask before each write."""
     document = await call.document()
     if unknown := {each.tag for each in document} - {"LocationConstraint", "Tags"}:
         raise S3Error("NotImplemented", f"dfs does not support the element {min(unknown)}; it has no directory buckets")

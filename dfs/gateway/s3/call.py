@@ -74,13 +74,13 @@ class Buckets:
         return bucket
 
     async def get(self, name: str, cached: bool = False) -> Bucket:
-        """Raises S3Error."""
+        """Look up a bucket.  Raises S3Error if there is none."""
         if (bucket := await self.find(name, cached)) is None:
             raise S3Error("NoSuchBucket", f"there is no bucket {name}", BucketName=name)
         return bucket
 
     async def has_public(self, name: str) -> bool:
-        """Whether it exists, and anything in it is public.  Only a yes comes from the cache."""
+        """Whether a bucket exists and has anything public.  Only a yes comes from the cache."""
 
         def is_public(bucket: Bucket | None) -> bool:
             return bucket is not None and bool(bucket.settings.public.rules(f"{name}/"))
@@ -89,7 +89,7 @@ class Buckets:
         return is_public(await self.find(name, cached=was_public))
 
     async def rules(self, name: str) -> list[ExpiryRule]:
-        """Its rules of expiry, as they were a second ago at most.  While one request asks again, others go on."""
+        """A bucket's expiry rules, cached for up to a second.  While one request asks again, others go on."""
         now, known = self._services.runtime.reactor.seconds(), self._rules.get(name)
         if known and now < known[0] + FRESH:
             return known[1]
@@ -111,7 +111,7 @@ class Buckets:
         self._changes.add(1)
 
     async def mark(self, name: str, fs: Client, properties: Properties | None = None) -> None:
-        """Give it a marker unless it has one."""
+        """Create a bucket's folder marker, unless it has one."""
         with suppress(FileExists):
             await fs.folders.make(name, properties)
         self.forget(name)
@@ -153,7 +153,7 @@ class Call:
 
     @property
     def name(self) -> str:
-        """Of the object's file, or of the bucket's marker."""
+        """The name of the object's file, or of the bucket's marker."""
         return self.folder + self.key
 
     @property
@@ -202,12 +202,15 @@ class Call:
         return await self.buckets.get(self.bucket)
 
     async def viewed_file(self) -> FileInfo:
-        """For an operation that shows only the tags, the lock or the ACL of the object."""
+        """Look up the object for an operation that shows only its tags, its lock or its ACL."""
         call = evolve(self, fs=await self.services.client()) if self.is_view_only else self
         return await call.reader.stat(self.name)
 
     async def change_properties(self, change: Callable[[Properties], Properties]) -> int:
-        """Of the object or the bucket, without losing what another changes at the same time.  The version id."""
+        """
+        Apply ``change`` to the properties of the object or bucket, retrying after a concurrent change.  Returns the
+        version id.
+        """
         for _ in range(TRIES):
             with suppress(PreconditionFailed):
                 if not self.key:

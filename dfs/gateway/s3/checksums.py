@@ -49,14 +49,14 @@ def as_elements(checksum: Checksum | None) -> dict[str, str]:
 
 
 def known(algorithm: str) -> str:
-    """In capitals; "" stays.  Raises S3Error."""
+    """Validate the name of a checksum algorithm, which may be "", and return it in upper case.  Raises S3Error."""
     if algorithm and algorithm.upper() not in ALGORITHMS:
         raise S3Error("InvalidRequest", f"the checksum {algorithm} is not supported: use {', '.join(ALGORITHMS)}")
     return algorithm.upper()
 
 
 def claimed(headers: dict[str, str]) -> Checksum | None:
-    """The one that headers or trailers name.  Raises S3Error."""
+    """The checksum that headers or trailers state, or None.  Raises S3Error."""
     names = {name.removeprefix(HEADER) for name in headers if name.startswith(HEADER)}
     found = [Checksum(known(name), headers[HEADER + name]) for name in names - {"", "type", "mode", "algorithm"}]
     if len(found) > 1:
@@ -75,7 +75,7 @@ class Crc:
         self._value = self._model.calc(data, self._value)
 
     def extend(self, digest: bytes, length: int) -> None:
-        """As if ``length`` bytes with this CRC followed."""
+        """Update the CRC as if ``length`` bytes with the CRC ``digest`` had followed."""
         self._value = self._model.combine(self._value, int.from_bytes(digest), length)
 
     def digest(self) -> bytes:
@@ -91,7 +91,9 @@ def encoded(state: Any) -> str:
 
 
 def combine(algorithm: str, kind: str, parts: Sequence[tuple[Checksum | None, int]]) -> Checksum | None:
-    """Of an object, from the checksums and lengths of its parts; None where one has none, as a copied part."""
+    """
+    An object's checksum, from the checksums and lengths of its parts.  None if a part lacks one, as a copied part does.
+    """
     state = new(algorithm)
     for checksum, length in parts:
         if checksum is None or checksum.algorithm != algorithm:

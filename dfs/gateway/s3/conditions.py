@@ -30,7 +30,9 @@ def _seconds(date: str | None) -> int | None:
 
 
 def is_wanted(headers: dict[str, str], info: FileInfo, prefix: str = "") -> bool:
-    """False where the reader has this file already.  Raises S3Error where it asks for another."""
+    """
+    Evaluate the conditional headers of a read.  False means Not Modified.  Raises S3Error if a precondition fails.
+    """
     modified = info.last_change_ms // 1000
     if (etags := headers.get(f"{prefix}if-match")) is not None:
         if not matches(etags, info):

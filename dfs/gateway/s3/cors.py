@@ -36,7 +36,7 @@ async def delete(call: Call) -> Response:
 
 
 def headers_for(request: Request, bucket: Bucket) -> dict[str, str]:
-    """By the first rule that allows a request with an Origin; none where no rule does."""
+    """The CORS headers from the first rule that allows a request with an Origin.  Empty if no rule does."""
     origin = request.headers["origin"]
     method = request.headers.get("access-control-request-method", request.method)
     wanted = request.headers.get("access-control-request-headers", "").replace(",", " ").split()

@@ -57,7 +57,7 @@ def answer(
 
 
 def timestamp(wall_ms: int) -> str:
-    """In whole seconds, so that a listing and Last-Modified agree."""
+    """Format a time in whole seconds, so that a listing and Last-Modified agree."""
     hour, second = divmod(wall_ms // 1000, 3600)
     return _hour(hour) + _within_hour(second)
 
@@ -73,7 +73,7 @@ def _within_hour(second: int) -> str:
 
 
 def exact_timestamp(wall_ms: int) -> str:
-    """With its milliseconds."""
+    """Format a time with its milliseconds."""
     return f"{timestamp(wall_ms)[:-4]}{wall_ms % 1000:03d}Z"
 
 

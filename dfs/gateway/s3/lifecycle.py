@@ -19,7 +19,7 @@ from dfs.protocol.values import LAST_DATE_MS, Properties
 
 
 def _describe_filter(rule: ExpiryRule, folder: str) -> dict[str, Any]:
-    """S3 has one condition stand alone, and several in an And."""
+    """The Filter element of a rule.  S3 wants a single condition bare, and several inside an And."""
     prefix, only = rule.prefix.removeprefix(folder), rule.filter
     if only is None:
         return {"Prefix": prefix}
@@ -45,8 +45,10 @@ def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
 
 
 async def rules_shown(call: Call) -> Sequence[ExpiryRule]:
-    """For :func:`header`.  Guests are told of no rule, and only a present object expires.  A write asks before it
-    stores, so that it cannot fail afterwards."""
+    """
+    The expiry rules to pass to :func:`header`.  Guests are told of no rule, and only a present object expires.  A write
+    asks before it stores, so that it cannot fail afterwards.
+    """
     if call.sender.is_guest or call.version_id is not None:
         return ()
     return await call.buckets.rules(call.bucket)

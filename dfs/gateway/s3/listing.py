@@ -33,7 +33,7 @@ def _quoted(key: str) -> str:
 
 
 def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup:
-    """Without ``info`` it is a delete marker."""
+    """The XML of a listed object, or of a delete marker if ``info`` is None."""
     stored = info and (
         f"<ETag>&quot;{escape(etag_of(info))}&quot;</ETag><Size>{info.size}</Size><StorageClass>STANDARD</StorageClass>"
     )
@@ -100,7 +100,10 @@ async def list_objects_v2(call: Call) -> Response:
 
 
 async def list_versions(call: Call) -> Response:
-    """Without versioning each object is its only version, which servers that know no versions can list too."""
+    """
+    Answer ListObjectVersions.  Without versioning each object is its only version, which servers that know no versions
+    can list too.
+    """
     marker, id_marker = call.query.get("key-marker", ""), call.query.get("version-id-marker", "")
     if id_marker and not marker:
         raise S3Error("InvalidArgument", "a version-id-marker needs a key-marker")

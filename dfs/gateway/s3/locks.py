@@ -43,7 +43,7 @@ def is_wanted_for_bucket(call: Call) -> bool:
 
 
 def _retention(call: Call, mode: str | None, date: str | None, code: str) -> Retention:
-    """Without mode and date it is no retention.  Raises S3Error with this code."""
+    """Parse a retention.  If both mode and date are missing, there is none.  Raises S3Error with this code."""
     if not mode and not date:
         return Retention(LockMode.NONE, 0)
     until_ms = None

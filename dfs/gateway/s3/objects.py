@@ -49,7 +49,7 @@ async def put_object(call: Call) -> Response:
 async def _store(
     call: Call, bucket: Bucket, payload: Payload, version: int, properties: Properties, lock: Lock | None
 ) -> tuple[int, int]:
-    """Returns the version id that the object got, and its size."""
+    """Store an object.  Returns the version id that the object got, and its size."""
     stored = await call.fs.upload(
         await payload.source(call.services.config.chunk_size),
         call.name,
@@ -63,7 +63,10 @@ async def _store(
 
 
 async def get_object(call: Call) -> Response:
-    """And HEAD.  The bytes are those of the file that was opened, whatever takes its name meanwhile."""
+    """
+    Answer GetObject and HeadObject.  The bytes are those of the file that was opened, whatever takes its name
+    meanwhile.
+    """
     first, last = conditions.parse_range(call.headers.get("range", ""))
     if call.request.method == "HEAD":
         file, info = None, await call.reader.stat(call.name)
@@ -144,7 +147,7 @@ async def get_attributes(call: Call) -> Response:
 
 
 async def _parts(call: Call, info: FileInfo) -> dict[str, Any] | None:
-    """One page of them.  They are numbered from 1 without gaps, as for a GET with partNumber."""
+    """A page of an object's parts.  They are numbered from 1 without gaps, as for a GET with partNumber."""
     limit = min(MAX_PAGE, number(call.headers.get("x-amz-max-parts", str(MAX_PAGE)), "x-amz-max-parts"))
     after = number(call.headers.get("x-amz-part-number-marker", "0"), "x-amz-part-number-marker", 0, MAX_PARTS)
     if not (count := (await call.fs.multipart.part_range(info, 1)).count):
@@ -203,7 +206,9 @@ def _is_replaced(call: Call, what: str) -> bool:
 
 
 async def copy_object(call: Call) -> Response:
-    """No byte is read or stored again, unless the copy is to get a checksum that its source lacks."""
+    """
+    Answer CopyObject.  No byte is read or stored again, unless the copy is to get a checksum that its source lacks.
+    """
     await call.buckets.get(call.bucket, cached=True)
     lock, (source, whole) = locks.from_headers(call), await copy_source(call)
     old, new = properties_of(source), metadata.from_headers(call.headers)

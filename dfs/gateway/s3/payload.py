@@ -86,7 +86,8 @@ class ChunkDecoder:
 
 
 class Payload:
-    """One body, to be read once.  Making and reading it raise S3Error.
+    """
+    A request body, which can be read once.  Making and reading it raise S3Error.
 
     :param claimed: the checksum that a header gives for these bytes.
     :param algorithm: of a checksum that is wanted even where the client sends none.
@@ -122,7 +123,7 @@ class Payload:
 
     @property
     def etag(self) -> str:
-        """Once all is read, as is :attr:`checksum`."""
+        """The MD5 of the body.  Like :attr:`checksum`, it is valid once the whole body is read."""
         return str(self._hashes["MD5"].hexdigest())
 
     @property
@@ -143,14 +144,18 @@ class Payload:
         return content
 
     async def source(self, chunk_size: int | None) -> bytes | StreamSource:
-        """For an upload.  A small or medium body is read now, so that it can travel together with others."""
+        """
+        The body as the source of an upload.  A small or medium body is read now, so that it can travel together with
+        others.
+        """
         if self._length is not None and self._length <= MAX_MEDIUM:
             return b"".join([piece async for piece in self.pieces()])
         return await self.stream(chunk_size)
 
     async def stream(self, chunk_size: int | None, usual: int | None = None) -> StreamSource:
-        """For an upload.  The source tells the announced length, so the cluster refuses what does not fit before the
-        body is asked for.
+        """
+        The body as a streaming source for an upload.  The source tells the announced length, so the cluster refuses
+        what does not fit before the body is asked for.
 
         :param chunk_size: the owner's choice.  Without one the request's share decides, once the folder is known.
         :param usual: see :meth:`dfs.gateway.memory.Share.for_chunks`.
@@ -163,7 +168,7 @@ class Payload:
         return source
 
     async def pieces(self) -> AsyncIterator[bytes]:
-        """Threads hash one batch while the next is received."""
+        """Yield the body's bytes, and verify them at the end.  Threads hash one batch while the next is received."""
         hashing: list[Deferred[Any]] = []
         async for batch in self._batches():
             while hashing:

@@ -75,7 +75,7 @@ async def get_acl(call: Call) -> Response:
 
 
 async def put_acl(call: Call) -> Response:
-    """It needs the right to manage only where it changes something."""
+    """Set an ACL.  This needs the right to manage only if it changes something."""
     present, document = await _acl(call), await call.document()
     wanted = canned_acl(call)
     if wanted is None:

@@ -23,7 +23,7 @@ async def get(call: Call) -> Response:
 
 
 def tags_in(document: Element) -> list[tuple[str, str]]:
-    """Raises S3Error."""
+    """The (key, value) pairs of a document's TagSet.  Raises S3Error."""
     if (given := document.find("TagSet")) is None:
         raise S3Error("MalformedXML", "the document has no TagSet")
     return [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in given]

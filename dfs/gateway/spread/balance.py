@@ -20,7 +20,8 @@ ALL = 1 << 30  # connections to shed
 
 @define
 class Load:
-    """Of one process.
+    """
+    The load of one gateway process.
 
     :ivar busy: the share of the last round in which it did not wait for work.
     :ivar active: its connections that have a request, or just had one.

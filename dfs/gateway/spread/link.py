@@ -109,7 +109,7 @@ def next_sockets(end: socket.socket, most: int) -> tuple[bytes, list[socket.sock
 
 
 def send_sockets(end: socket.socket, words: bytes, sockets: Sequence[socket.socket]) -> bool:
-    """Whether they were sent; not if too many wait already."""
+    """Pass sockets to another process.  Returns False if that fails, as when its queue is full."""
     try:
         socket.send_fds(end, [words], [each.fileno() for each in sockets])
     except OSError:
@@ -135,7 +135,7 @@ class Gauge:
         self._looks = [(self._seconds(), waited())] * ROUND
 
     def read(self) -> Load:
-        """Once a tick.  It also brings this process's row of the ledger up to date."""
+        """Measure this process's load, once a tick.  It also brings this process's row of the ledger up to date."""
         http, now, waited = self._http, self._seconds(), self._waited()
         (then, waited_then), self._looks = self._looks[0], [*self._looks[1:], (now, waited)]
         http.memory.ledger[Column.REQUESTS].set(http.in_flight)

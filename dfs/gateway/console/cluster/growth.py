@@ -66,7 +66,7 @@ async def overview(call: Call) -> Document:
 
 
 def _folder(text: str) -> str:
-    """Raises HttpError."""
+    """Validate and normalise the path of a folder on a new disk.  Raises HttpError."""
     if not text.startswith("/") or not text.isprintable():
         raise HttpError(400, "Give the whole path of a folder on the new disk, as in /mnt/disk5.")
     return posixpath.normpath(text)
@@ -90,7 +90,7 @@ def _chunk_server(layout: Layout, host: str, folder: str) -> list[str]:
 
 
 def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
-    """Raises HttpError."""
+    """The instructions for adding a disk to a machine.  Raises HttpError."""
     if host not in layout.machines:
         raise HttpError(400, "This machine does not belong to the cluster. Reload the page.")
     name, paths = layout.machine_name(host), [disk.path for disk in layout.machines[host]]
@@ -106,13 +106,16 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
 
 
 async def add_disk(call: Call) -> Document:
-    """Changes nothing: it only tells what to type."""
+    """Show the commands that add a disk.  This changes nothing."""
     host, folder = call.text("host"), _folder(call.text("folder").strip())
     return {"steps": disk_steps((await call.fs.monitor.health()).layout, host, folder)}
 
 
 async def add_machine(call: Call) -> Document:
-    """For `dfs serve` it makes an invitation, which the cluster allows only to admins."""
+    """
+    Show the commands that add a machine.  For `dfs serve` it makes an invitation, which the cluster allows only to
+    admins.
+    """
     folder = _folder(call.text("folder").strip())
     layout = (await call.fs.monitor.health()).layout
     if layout.starter is not Starter.SERVE:

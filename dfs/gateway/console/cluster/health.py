@@ -42,7 +42,10 @@ METADATA_OUTCOMES = {
 
 
 def verdict_document(health: Health, is_admin: bool) -> Document:
-    """Only admins get advice and the words of problems, which may name folders that others must not see."""
+    """
+    The health verdict as JSON.  Only admins get advice and the words of problems, which may name folders that others
+    must not see.
+    """
     verdict = health.verdict
     others = [problem for problem in health.problems if problem != verdict.problem]
     problems = [{"summary": each.summary, "effect": each.effect} for each in others]
@@ -160,7 +163,10 @@ async def _paced_survey(fs: Client, reactor: Any) -> AsyncIterator[Part]:
 
 
 async def what_if(call: Call) -> Document:
-    """As `dfs whatif --lose`.  ``names`` are chunk servers; a machine counts as lost if all of its are named."""
+    """
+    Predict a loss, as `dfs whatif --lose` does.  ``names`` are chunk servers; a machine is lost if all its servers are
+    named.
+    """
     names = {str(name) for name in argument(call.arguments, "names", list)}
     health = await call.fs.monitor.health()
     layout = health.layout

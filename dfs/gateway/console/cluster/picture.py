@@ -47,7 +47,7 @@ def groups_of(census: Census) -> Counter[Group]:
 
 
 def group_after(part: Part, chunk: SurveyedChunk, lost: set[str], in_doubt: set[str]) -> Group:
-    """Of a chunk, if these chunk servers were lost."""
+    """The group that a chunk would fall into if these chunk servers were lost."""
     scheme = part.scheme(chunk)
     left = part.live(chunk, lambda node: node.name in lost)
     sure = part.live(chunk, lambda node: node.name in lost or node.name in in_doubt)
@@ -91,7 +91,10 @@ def counted_bands(groups: Counter[Group], gap: str = "missing") -> list[Band]:
 
 
 def estimated_bands(debt: Redundancy, layout: Layout, chunks: int, usual: Scheme) -> list[Band]:
-    """From the leader's sums.  They count missing shards and not their chunks, so the worst case is drawn."""
+    """
+    Estimate the bands from the leader's totals.  They count missing shards and not their chunks, so the worst case is
+    drawn.
+    """
     wanted, lost, single = usual.parity + 1, debt.lost, debt.single
     rest = max(0, chunks - debt.chunks)
     silent = [disk for disk in layout.disks if disk.is_in_doubt]

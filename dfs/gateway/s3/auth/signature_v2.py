@@ -70,7 +70,7 @@ def read_link(request: Request, operation: str, now: float, hosted_bucket: str =
 
 
 def _paths(request: Request, hosted_bucket: str, external_url: str) -> list[str]:
-    """Those that the client may have signed."""
+    """The forms of the path that the client may have signed."""
     paths, front = [request.raw_path, quote(request.path)], urlsplit(external_url).path
     if hosted_bucket:
         return [f"/{hosted_bucket}{path}" for path in paths]

@@ -58,7 +58,7 @@ class FormData:
             raise _too_long()
 
     async def fields(self) -> dict[str, str]:
-        """Those before the file, by their names in lower case, with the file's name in place of ``${filename}``."""
+        """The fields before the file, by lower-case name, with ``${filename}`` expanded."""
         values: dict[str, bytearray] = {}
         name = ""
         async for event in self._events:
@@ -74,7 +74,10 @@ class FormData:
         raise S3Error("InvalidArgument", "the form needs a field named file, after all other fields")
 
     async def file(self) -> AsyncIterator[bytes]:
-        """Its bytes.  It ends only if the form is complete; fields after the file do not count, as in S3."""
+        """
+        Yield the bytes of the form's file.  It ends only if the form is complete; fields after the file do not count,
+        as in S3.
+        """
         async for event in self._events:
             if not isinstance(event, bytes | bytearray):
                 self._in_file = False

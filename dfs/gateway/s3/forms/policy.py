@@ -68,7 +68,7 @@ def _shown(value: object) -> str:
 
 
 def parse_form_policy(encoded: str) -> FormPolicy:
-    """Of the field ``policy``.  Raises S3Error."""
+    """Parse the base64 field ``policy`` of a form.  Raises S3Error."""
     if len(encoded.encode()) > MAX_SIGNED:
         raise _invalid(f"it may have at most {MAX_SIGNED} bytes")
     try:

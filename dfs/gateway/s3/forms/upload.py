@@ -58,7 +58,9 @@ class Form:
         return Response(200 if status == "200" else 204, headers)
 
     def _redirect(self) -> str:
-        """As in S3, an address that cannot be read counts as absent."""
+        """
+        The URL to redirect to after the upload, or "".  As in S3, an address that cannot be read counts as absent.
+        """
         address = quote(self.fields.get("success_action_redirect") or self.fields.get("redirect", ""), "%/:?&=#+@,;~")
         return address if re.fullmatch(r"https?://[\w.:@-]+([/?#].*)?", address, re.ASCII) else ""
 
