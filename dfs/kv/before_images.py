@@ -30,7 +30,8 @@ def _size(image: Image) -> int:
 
 
 class BeforeImages:
-    """They are added in any order, and taken in the order of their keys.
+    """
+    The former values of changed keys.  They are added in any order, and taken in key order.
 
     :ivar count: how many are held.
     :ivar size: the bytes of memory that they take.
@@ -44,7 +45,7 @@ class BeforeImages:
         self._keys_of_run: set[bytes] = set()
 
     def was_just_added(self, key: bytes) -> bool:
-        """If so, another image of this key must not be added."""
+        """Whether the current run has an image of this key.  If so, another must not be added."""
         return key in self._keys_of_run
 
     def add(self, key: bytes, value: bytes | None) -> None:

@@ -97,7 +97,7 @@ def keep(store: BerkeleyStore) -> None:
 
 
 def let_go(store: BerkeleyStore) -> None:
-    """It was closed in order."""
+    """Drop the extra reference to a store that was closed cleanly."""
     ctypes.pythonapi.Py_DecRef(ctypes.py_object(store))
 
 
@@ -269,7 +269,7 @@ class BerkeleyStore:
             raise self._guard.fail(error) from error
 
     def _commit(self, batch: Batch) -> int:
-        """One transaction with the count in it; the new count."""
+        """Write a batch and the record count in one transaction.  Returns the new count."""
         database, count, pages = self._db, self._count, self._pages()
         transaction = self._environment.txn_begin()
         try:
@@ -332,7 +332,9 @@ class BerkeleyStore:
         self._count_reserve(offset)
 
     def _take_reserve_back(self) -> bool:
-        """Returns whether the engine had shortened the tables."""
+        """
+        Allocate again the space that the engine has released.  Returns whether the engine had shortened the tables.
+        """
         path = f"{self._folder}/{TABLES}"
         if self._disk.stat(path).allocated >= self._tables_allocated:
             return False
@@ -372,7 +374,7 @@ class BerkeleyStore:
         self._count_reserve(offset)
 
     def _preallocate(self, name: str, length: int) -> int:
-        """Returns how much is allocated for that file of the engine."""
+        """Preallocate one of the engine's files.  Returns the bytes now allocated to it."""
         try:
             file = self._disk.open(f"{self._folder}/{name}", create=length > 0)
         except (NotFound, DiskFull):
@@ -465,8 +467,10 @@ def _astray(key: bytes) -> StoreCorrupt:
 
 @contextmanager
 def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
-    """Say what it means when the engine gives its recovery up.  It tells a full disk in the same way as damage, and
-    sound tables must not be set aside for that."""
+    """
+    Translate a failed recovery into DiskFull or StoreCorrupt.  The engine reports both alike, and sound tables must not
+    be set aside for a full disk.
+    """
     try:
         yield
     except (bdb.DBRunRecoveryError, bdb.DBPageNotFoundError) as error:

@@ -77,7 +77,7 @@ class Block:
         return self.values[at] if at < len(self.keys) and self.keys[at] == key else None
 
     def put(self, key: bytes, value: bytes) -> bool:
-        """Returns whether the key is new."""
+        """Insert or replace a value.  Returns whether the key is new."""
         at = bisect_left(self.keys, key)
         if at < len(self.keys) and self.keys[at] == key:
             self.length += len(value) - len(self.values[at])
@@ -128,7 +128,7 @@ class Block:
 
 
 def decode_block(row: int, low: object, content: object) -> Block:
-    """Raises StoreCorrupt.  A damaged page may give a column any type."""
+    """Parse and verify a block.  Raises StoreCorrupt.  A damaged page may give a column any type."""
     if type(low) is not bytes or type(content) is not bytes or len(content) < _START:
         raise StoreCorrupt(f"row {row} is not a block")
     if _CRC.unpack_from(content)[0] != crc32c(content[_CRC.size :], crc32c(low)):

@@ -20,7 +20,10 @@ _OPTIONAL = {BERKELEYDB: "dfs.kv.berkeley", SQLITE: "dfs.kv.sqlite_store"}
 
 
 def is_installed(engine: str) -> bool:
-    """False for berkeleydb without its extra, and for sqlite in a Python that was built without it."""
+    """
+    Whether an engine is available.  False for berkeleydb without its extra, and for sqlite in a Python that was built
+    without it.
+    """
     if engine not in _OPTIONAL:
         return engine in ENGINES
     try:

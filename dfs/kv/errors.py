@@ -16,7 +16,7 @@ class StoreCorrupt(StoreError):
 
 
 class MarkerLost(StoreCorrupt):
-    """The file that names the tables in use is gone beside them: somebody may have moved it."""
+    """The tables exist, but the marker file that names those in use is missing.  It may have been moved."""
 
 
 class WrongStore(StoreError):

@@ -57,7 +57,7 @@ class Marker:
 
 
 def decode_marker(content: bytes, path: str) -> Marker:
-    """Raises StoreCorrupt, naming ``path``."""
+    """Parse the store's marker.  Raises StoreCorrupt, naming ``path``."""
     match = _LINE.match(content)
     if match is None or crc32c(match[1]) != int(match[4], 16):
         raise StoreCorrupt(f"{path}: offset 0: the marker of the store fails its check")
@@ -65,7 +65,7 @@ def decode_marker(content: bytes, path: str) -> Marker:
 
 
 def read_marker(disk: IDisk, folder: str) -> Marker | None:
-    """None where no store was made yet."""
+    """Read the store's marker.  Returns None if no store has been created yet."""
     path = f"{folder}/{MARKER}"
     if not disk.exists(path):
         return None
@@ -77,7 +77,7 @@ def read_marker(disk: IDisk, folder: str) -> Marker | None:
 
 
 def write_marker(disk: IDisk, folder: str, marker: Marker, draft: str = f"{MARKER}.new") -> None:
-    """Durable when it returns.  It is written under the name ``draft``, and then renamed."""
+    """Write the store's marker durably.  It is written under the name ``draft``, and then renamed."""
     file = disk.open(f"{folder}/{draft}", create=True)
     with failed_sync.marked(disk, folder):
         try:

@@ -47,7 +47,7 @@ class IStoreSnapshot(Interface):
 
 
 class IKeyValueStore(Interface):
-    """One contract test runs against every provider (dfs.kv.test.contract)."""
+    """An ordered key-value store.  One contract test runs against every provider (dfs.kv.test.contract)."""
 
     engine = Attribute("'berkeleydb', 'sqlite', 'semidbm' or 'memory'.")
     reserved = Attribute("How many bytes it can still write on a disk without free space.  Any thread may read this.")

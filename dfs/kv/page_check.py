@@ -57,7 +57,8 @@ def _read(descriptor: int, buffer: int, length: int, offset: int) -> int:
 
 
 def install(package: str) -> bool:
-    """For the whole process.  Returns whether this build of libdb allows it.
+    """
+    Install the page check in libdb, for the whole process.  Returns whether this build of libdb allows it.
 
     :param package: the name of the binding, which is loaded.
     """

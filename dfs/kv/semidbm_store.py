@@ -62,7 +62,7 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
         return None if place is None else place[1]
 
     def place(self, place: Place) -> None:
-        """Follow one change."""
+        """Update the index for one put or delete."""
         key, offset, length = place
         if length == DELETED:
             del self._index[key]

@@ -57,7 +57,9 @@ class StoreSnapshot:
 
     @property
     def is_open(self) -> bool:
-        """False after the close; a view that was read to its end saves nothing more but is open still."""
+        """
+        Whether the view has not been closed.  One that was read to its end is still open, but saves no more images.
+        """
         return self._walk is not _closed_walk
 
     @property
@@ -120,7 +122,7 @@ class StoreSnapshot:
             image = yield from self._deliver(image)
 
     def _deliver(self, image: Image) -> Generator[Former, None, Image | None]:
-        """Returns the next image."""
+        """Yield an image's key and value, drop it, and return the next image."""
         key, _, value = image
         yield key, value
         self._images.drop_first()
@@ -149,7 +151,7 @@ class SnapshotSlot:
         return self._view
 
     def before_change(self, keys: Iterable[bytes]) -> None:
-        """To be called ahead of each batch."""
+        """Let the open view save the old values of these keys.  Call this before each batch."""
         if self._view is not None:
             self._view.before_change(keys)
 

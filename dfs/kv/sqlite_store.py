@@ -217,7 +217,9 @@ class SqliteStore:
             self._join_neighbour(block)
 
     def _join_neighbour(self, block: Block) -> None:
-        """Only if both fit into one, or this one is empty.  The first block is never empty."""
+        """
+        Merge a block with a neighbour, if both fit into one or the block is empty.  The first block is never empty.
+        """
         if block.low:
             lower = self._block_below(block.low)
             if lower.length + block.length <= BLOCK or not block.keys:
