@@ -115,7 +115,7 @@ class DirectFile(RealFile):
 
 
 class DirectDisk(RealDisk):
-    """For the files of one file system."""
+    """A disk whose files can use direct I/O.  All of them must be on one file system."""
 
     def __init__(self, files: OpenFiles | None = None, least: int = LEAST) -> None:
         super().__init__(files)

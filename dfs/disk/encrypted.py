@@ -78,7 +78,10 @@ def _zeros(length: int) -> Iterator[memoryview]:
 
 
 def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
-    """The same bytes, cut where data units end, each with its offset.  Only a unit of several pieces is copied."""
+    """
+    Cut the pieces at the boundaries of data units, and yield each unit with its offset.  Only a unit of several pieces
+    is copied.
+    """
     parts: list[memoryview] = []
     start = offset
     for piece in pieces:
@@ -134,7 +137,10 @@ class EncryptedFile:
         return algorithms.AES(hmac.digest(self._folder_key, b"dfs file key" + salt, "sha512"))
 
     def stored_key(self) -> algorithms.AES | None:
-        """None if the file has no valid header.  Raises DiskError if a copy that might be valid cannot be read."""
+        """
+        The file's key, derived from its header, or None if no header is valid.  Raises DiskError if a copy that might
+        be valid cannot be read.
+        """
         if self._key is not None:
             return self._key
         unread = None
@@ -222,7 +228,7 @@ class EncryptedFile:
         self._file.begin_writeback(length, START + offset)
 
     def forget(self, length: int, offset: int) -> None:
-        """With the start of the file its header is read again too, so that a scrub finds damage to it."""
+        """Drop a range from the cache.  Offset 0 drops the header too, so that a scrub finds damage to it."""
         if not offset:
             self._file.forget(START, 0)
             self._key = None

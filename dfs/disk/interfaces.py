@@ -103,7 +103,7 @@ class IDiskLock(Interface):
     """An exclusive lock held until released or until the process ends."""
 
     def release() -> None:
-        """Give it back; idempotent."""
+        """Release the lock.  Idempotent."""
 
 
 class IDisk(Interface):
@@ -116,7 +116,7 @@ class IDisk(Interface):
         """
 
     def stat(path: str) -> FileStat:
-        """Raises NotFound."""
+        """The attributes of a file or folder.  Raises NotFound."""
 
     def exists(path: str) -> bool:
         """True for a file or a folder."""
@@ -153,8 +153,10 @@ class IDisk(Interface):
         that could do it refuses."""
 
     def boot_id() -> str:
-        """Which start of the machine this is, for a file's name: what the kernel remembers, it forgot when this
-        changed.  "" where the system does not tell."""
+        """
+        An id of this boot of the machine, usable in a file name.  When it changes, the kernel's cache has been lost.
+        "" where the system does not tell.
+        """
 
     def lock(path: str, private: bool = True) -> IDiskLock:
         """Take the exclusive lock file ``path`` (made if missing, ``private`` as in :meth:`make_folders`) without
@@ -165,11 +167,13 @@ class ISharedSync(Interface):
     """A disk that may be able to sync many files for the price of one."""
 
     def sync_together(files: Sequence[IDiskFile]) -> bool:
-        """True: it is as after :meth:`IDiskFile.sync` of each.  False: nothing is promised, and the caller syncs each.
-        The files lie on one file system.  Raises SyncFailed."""
+        """
+        Sync several files of one file system at once.  True means that each is durable, as after
+        :meth:`IDiskFile.sync`.  After False the caller must sync each.  Raises SyncFailed.
+        """
 
     def sync_folders_together(paths: Sequence[str]) -> bool:
-        """The same for :meth:`IDisk.sync_folder`.  Raises DiskError."""
+        """Like :meth:`sync_together`, in place of :meth:`IDisk.sync_folder`.  Raises DiskError."""
 
 
 class ITrustedFile(IDiskFile):
@@ -197,7 +201,7 @@ class ISharedMemory(Interface):
         """Put these at its start, one after the other.  Raises DiskError."""
 
     def close() -> None:
-        """Give it back to the system."""
+        """Release the shared memory."""
 
 
 class IMachine(Interface):
@@ -205,7 +209,7 @@ class IMachine(Interface):
     No call waits for a disk, so all may be made on the reactor thread."""
 
     def share_memory() -> ISharedMemory:
-        """Raises DiskError."""
+        """Create a region of shared memory.  Raises DiskError."""
 
     def read_memory(address: str, length: int, offset: int) -> bytes:
         """A copy of exactly so many bytes.  The address may come from anybody.  Raises DiskError."""

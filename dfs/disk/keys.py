@@ -82,7 +82,7 @@ class DiskKeys:
 
     @classmethod
     def read(cls, disk: IDisk, path: str) -> DiskKeys:
-        """Blocks.  Raises WrongKey."""
+        """Read a disk key file.  Blocks.  Raises WrongKey."""
         try:
             with closing(disk.open(path, writable=False)) as file:
                 lines = _narrowed(file.pread(4 * KEY * (MAX_KEYS + 1), 0)).split()
@@ -115,7 +115,8 @@ class DiskKeys:
         return head + _cipher(self.keys[0], head).encrypt(NONCE, secret, head + purpose)
 
     def unseal(self, purpose: bytes, sealed: bytes, what: str = "it") -> bytes:
-        """Raises WrongKey.
+        """
+        Decrypt a sealed secret.  Raises WrongKey.
 
         :param what: names the secret's file or folder in the message.
         """

@@ -58,7 +58,7 @@ def cut_tail(disk: IDisk, file: IDiskFile, length: int) -> None:
 
 
 def _zero(file: IDiskFile, start: int, end: int) -> bool:
-    """False if a file system that copies on write has no space for that."""
+    """Overwrite a range with zeros.  Returns False if a copy-on-write file system has no space for that."""
     try:
         for offset in range(start, end, PIECE):
             file.pwrite([bytes(min(PIECE, end - offset))], offset)

@@ -90,7 +90,7 @@ class Probe:
             return None if error.errno in PROCESS_ERRORS else Condition(DiskState.FAILED, error.reason)
 
     def gone(self) -> Condition | None:
-        """None while the path leads to the folder that was opened.  Raises DiskError."""
+        """The failure if the path no longer leads to the folder that was opened; otherwise None.  Raises DiskError."""
         try:
             found = self._disk.stat(self.folder)
             self._disk.stat(f"{self.folder}/{self._witnesses[0]}")
@@ -137,7 +137,10 @@ class Probe:
                 raise DiskError(path, "it returns other bytes than were written", errno.EIO)
 
     def _read_a_witness(self) -> None:
-        """Raises the first witness's DiskError if the disk reads none."""
+        """
+        Read one of the witness files, bypassing the cache.  Raises the first witness's DiskError if the disk reads
+        none.
+        """
         errors = []
         for name in self._witnesses:
             try:
@@ -180,7 +183,7 @@ class DiskWatch:
         self._next: list[Deferred[Condition]] = []  # for the one after it
 
     def tick(self, ticks: int = 1) -> None:
-        """So many times :attr:`tick_length` have passed."""
+        """Advance by ``ticks`` periods of :attr:`tick_length`, and start or time out a probe."""
         self._rested_ticks += ticks
         if self._ticks is None:
             if self._rested_ticks >= self._interval_ticks or self.condition != SOUND or self.is_in_doubt():

@@ -108,7 +108,7 @@ class translated:  # noqa: N801 - named as contextlib names its contexts
         self._path = path
 
     def __enter__(self) -> None:
-        """Only the end has work."""
+        """Do nothing: errors are translated on exit."""
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         if isinstance(error, OSError):
@@ -119,7 +119,7 @@ class translated:  # noqa: N801 - named as contextlib names its contexts
 
 
 class syncing(translated):  # noqa: N801
-    """The same, but each error becomes SyncFailed."""
+    """Like :class:`translated`, but every error becomes SyncFailed."""
 
     __slots__ = ()
 
@@ -276,7 +276,7 @@ class RealFile:
             raise
 
     def bypass_cache(self, bypasses: bool = True) -> None:
-        """Only the files of dfs.disk.direct do."""
+        """Do nothing: only the files of dfs.disk.direct can bypass the cache."""
 
     def begin_writeback(self, length: int, offset: int) -> None:
         try:

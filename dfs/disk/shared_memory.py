@@ -22,10 +22,12 @@ def address_of(descriptor: int, name: str) -> str:
 
 
 def read(address: str, length: int, offset: int) -> bytes:
-    """Raises OSError.
+    """
+    Read a range of another process's shared memory.  Raises OSError.
 
     The file is held without being opened until it is known to be that memory, and this user's.  Otherwise a client
-    could have any file read that some process has open, or one that hangs."""
+    could have any file read that some process has open, or one that hangs.
+    """
     if (found := _ADDRESS.fullmatch(address)) is None:
         raise OSError(errno.EINVAL, "its address is malformed")
     if os.lstat(found[1]).st_uid != os.geteuid():
