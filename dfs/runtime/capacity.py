@@ -15,7 +15,7 @@ def usable_cores(root: Path = Path("/")) -> float:
 
 
 def usable_memory(root: Path = Path("/")) -> int:
-    """Blocks."""
+    """The machine's memory, or this process's cgroup limit if that is lower.  Blocks."""
     limits = [
         *_numbers(root, "", "memory.max"),
         *_numbers(root, "", "memory.high"),
@@ -25,7 +25,8 @@ def usable_memory(root: Path = Path("/")) -> int:
 
 
 def _numbers(root: Path, controller: str, *names: str) -> Iterator[list[int]]:
-    """Those in these files, for this process's cgroup and each one above it that sets a limit.
+    """
+    Yield the numbers in these cgroup files, for this process's cgroup and each ancestor that sets a limit.
 
     A container sees its own cgroup at the top, whatever path it is told.
 

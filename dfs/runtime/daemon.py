@@ -41,7 +41,7 @@ def spare_garbage_collector(reactor: Any) -> None:
 
 
 def settle() -> None:
-    """Now; for whoever has no reactor."""
+    """Freeze the existing objects and make garbage collection rarer, at once.  This needs no reactor."""
     gc.collect()
     gc.freeze()
     gc.set_threshold(YOUNG, 10, 10)

@@ -20,14 +20,16 @@ from dfs.runtime.names import Names
 
 
 class ILane(Interface):
-    """One thread's worth of work in order: the owner of a store, a log, a file."""
+    """A thread that runs calls in order.  It owns a resource such as a store, a log or a file."""
 
     name = Attribute("For logs and traces.")
     depth = Attribute("How many calls are queued or running, an int.")
 
     def run(function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Call it on the lane's thread after everything asked before; the Deferred fires on the
-        reactor thread, in the order of the calls.  Cancelling gives up the result, not the work."""
+        """
+        Call ``function`` on the lane's thread, after all earlier calls.  The Deferreds fire in order, on the reactor
+        thread.  Cancelling gives up the result, not the work.
+        """
 
     def busy_with() -> tuple[object, float]:
         """Where its thread is, and how many seconds of the processor it has used so far.  The place is None while it
@@ -41,7 +43,7 @@ class IThreads(Interface):
     """The thread seam: all blocking work goes through it."""
 
     def run(function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Call it on some pooled thread; the Deferred fires on the reactor thread.  No order is promised."""
+        """Call ``function`` on a pooled thread.  The Deferred fires on the reactor thread.  No order is promised."""
 
     def lane(name: str) -> ILane:
         """A new lane.  It lives until its ``stop``."""

@@ -37,7 +37,7 @@ class Column(IntEnum):
 
 
 class Tally:
-    """One column, as one process sees it."""
+    """A column of the ledger, as one process sees it."""
 
     def __init__(self, cells: memoryview, row: int, own: int) -> None:
         self.cells, self._row, self.own = cells, row, own
@@ -75,7 +75,8 @@ class Ledger:
 
     @classmethod
     def create(cls, rows: int, memory: int) -> Ledger:
-        """Before the first fork.
+        """
+        Create the shared ledger, before the first fork.
 
         :param memory: the descriptor of an empty file in memory.
         """
@@ -85,7 +86,7 @@ class Ledger:
 
     @classmethod
     def parse(cls, text: str) -> Ledger:
-        """Raises ValueError, OSError."""
+        """Attach to an inherited ledger, given its description as text.  Raises ValueError, OSError."""
         rows, row, memory, inner, outer = map(int, text.split(","))
         return cls(rows, row, (memory, inner, outer))
 
@@ -94,7 +95,10 @@ class Ledger:
         return ",".join(map(str, (self.rows, row, *self._descriptors)))
 
     def lobby(self) -> socket.socket:
-        """This process's end, which the caller closes. The first gateway receives what the others send."""
+        """
+        This process's end of the lobby socket, which the caller closes.  The first gateway receives what the others
+        send.
+        """
         end = socket.socket(fileno=os.dup(self._descriptors[2 if self.row else 1]))
         end.setblocking(False)
         return end

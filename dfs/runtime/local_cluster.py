@@ -36,7 +36,10 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
 
 
 def meta_addresses(folder: str, document: dict[str, Any]) -> list[str]:
-    """Those of the cluster file in ``folder``.  Blocks; raises SettingError as :func:`check_own` does."""
+    """
+    The addresses of the metadata servers in the cluster file of ``folder``.  Blocks; raises SettingError as
+    :func:`check_own` does.
+    """
     nodes = [node for node in document.get("node", []) if node.get("kind") == "meta"]
     return check_own(folder, {str(node.get("name")): str(node["address"]) for node in nodes})
 
@@ -60,7 +63,7 @@ def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:
 
 
 def _is_stranger(folder: str, name: str, address: str) -> bool:
-    """Whether somebody listens at the node's port, but not its own process, which would hold the lock of its folder."""
+    """Whether another program listens at a node's port.  The node's own process would hold its folder's lock."""
     if is_free(int(address.rpartition(":")[2])):
         return False
     try:
@@ -105,7 +108,7 @@ def metadata_disk_name(machine: str, number: int) -> str:
 
 
 def is_metadata_disk(disk: str) -> bool:
-    """Whether it is that of `dfs serve --metadata`, which has no chunk server."""
+    """Whether a disk name belongs to `dfs serve --metadata`.  Such a disk has no chunk server."""
     return disk.rpartition("-")[2].startswith("ssd")
 
 

@@ -25,7 +25,7 @@ OLD_FILES = 30
 
 
 def format_json(event: LogEvent) -> str | None:
-    """One line, with its end; None for an event that says nothing."""
+    """Format a log event as a line of JSON, with its newline.  Returns None for an empty event."""
     failure = event.get("log_failure")
     message = formatEvent(event)
     if not message and failure is None:

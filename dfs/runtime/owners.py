@@ -33,7 +33,7 @@ def check_owner(folder: str, made_first: str) -> None:
 
 
 def owner_of_new_files(folder: str) -> int:
-    """Whose a file is that we make there: mounts of NFS, CIFS and virtual machines may give root's to somebody else."""
+    """The uid that our new files in ``folder`` get.  NFS, CIFS and virtual machines may map root to another user."""
     try:
         with tempfile.TemporaryFile(dir=folder) as probe:
             return os.fstat(probe.fileno()).st_uid

@@ -55,7 +55,7 @@ class Loop:
         self.poller.register(self._waker, select.EPOLLIN | select.EPOLLET)  # each write is an edge, so nobody reads
 
     def schedule(self, reactor: SharedReactor, timer: DelayedCall) -> None:
-        """Also for a timer that was moved. Its former entry is known by its time, and is dropped when it comes up."""
+        """Schedule a new or moved timer.  Its former entry is known by its time, and is dropped when it comes up."""
         if reactor.running:
             heappush(self.timers, (timer.time, next(self._order), timer, reactor))
 
@@ -63,7 +63,7 @@ class Loop:
         self._cancelled += 1
 
     def call(self, reactor: SharedReactor, function: Callable[..., Any], arguments: Any, keywords: Any) -> None:
-        """From any thread, or from a signal handler."""
+        """Queue a call for the loop.  This is safe from any thread or signal handler."""
         self._calls.append((reactor, function, arguments, keywords))
         if self._is_waiting:
             self._is_waiting = False
@@ -116,14 +116,17 @@ class Loop:
             self._drop_timers()
 
     def _drop_timers(self) -> None:
-        """Those that will never run."""
+        """Drop the timers that were cancelled, or whose reactor has stopped."""
         self.timers[:] = [each for each in self.timers if not each[2].cancelled and each[3].running]
         heapify(self.timers)
         self._cancelled = 0
 
 
 class SharedReactor(EPollReactor):
-    """It runs from the start, whenever its loop does. Its clock is monotonic (see :mod:`dfs.runtime.clock`)."""
+    """
+    A reactor on a shared Loop.  It needs no start, and runs whenever its loop does.  Its clock is monotonic (see
+    :mod:`dfs.runtime.clock`).
+    """
 
     seconds = staticmethod(monotonic)
 

@@ -54,7 +54,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
 
 
 def serving_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
-    """The same for a process that serves: it may open as many files and connections as the kernel lets it."""
+    """Like :func:`real_runtime`, for a server: it also raises the limit on open files as far as allowed."""
     try:
         return evolve(real_runtime(reactor, threads), descriptors=allow_descriptors())
     except SettingError as error:
@@ -62,7 +62,7 @@ def serving_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime
 
 
 def allow_descriptors() -> int:
-    """Raise the soft limit of file descriptors to the hard one; how many there may be now."""
+    """Raise the soft limit on file descriptors to the hard one.  Returns the limit now in force."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -23,7 +23,8 @@ PREFIX = "DFS_"
 
 @frozen
 class Setting(Generic[T]):
-    """One setting.
+    """
+    The definition of a setting.
 
     :ivar name: the environment variable, with the prefix.
     :ivar parse: text to value; raises ValueError (SettingError) with a sentence.

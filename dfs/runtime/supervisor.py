@@ -29,10 +29,10 @@ class Server(Protocol):
     def name(self) -> str: ...
 
     def ending(self) -> Ending | None:
-        """None while it runs."""
+        """How the server ended, or None while it runs."""
 
     def start(self) -> None:
-        """Start it again. A failure shows in the next :meth:`ending`."""
+        """Restart the server.  A failure shows in the next :meth:`ending`."""
 
 
 @define

@@ -34,7 +34,7 @@ class TcpInfo(NamedTuple):
 
 
 def read_tcp_info(transport: Any) -> TcpInfo | None:
-    """None where the system does not tell, or the transport has no socket."""
+    """The kernel's TCP_INFO for a transport.  None where the system does not tell, or the transport has no socket."""
     handle = getattr(transport, "socket", None)
     if handle is None:
         return None

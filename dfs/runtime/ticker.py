@@ -63,12 +63,12 @@ class Ticker:
             self._count()
 
     def stop(self) -> None:
-        """No call comes after this.  Fine when stopped."""
+        """Stop ticking.  Idempotent."""
         if self.running:
             self._loop.stop()
 
     def rest(self, intervals: int) -> None:
-        """From now on the next call comes by itself after so many intervals since the last one, not after one."""
+        """From now on, tick every ``intervals`` intervals, counted from the last tick."""
         self._rest = intervals
         passed = int((self._clock.seconds() - self._began) / self.interval + ROUNDING)
         if self._loop.call is not None and max(self._done + intervals, passed + 1) < self._set_for:  # never later
