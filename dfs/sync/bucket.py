@@ -253,7 +253,10 @@ def _ask_for_resource(params: dict[str, Any], context: dict[str, Any], **_: Any)
 
 
 def _ask_for_checksum(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
-    """As a parameter it would make boto3 compute the checksum, which fails for a download that is continued."""
+    """
+    Request the stored checksum by a header.  The parameter would make boto3 compute it, which fails for a resumed
+    download.
+    """
     if not context["dfs_resource"]:
         params["headers"][f"{CHECKSUM_HEADER}mode"] = "ENABLED"
 
@@ -308,9 +311,11 @@ class Bucket:
         return self._present() if self.until_ms is None else self._past(self.until_ms)
 
     async def _past(self, until_ms: int) -> Listing:
-        """Of each key the newest version up to that time, unless that is a delete marker.
+        """
+        Yield each key's newest version up to ``until_ms``, unless that is a delete marker.
 
-        Versions and markers come in two lists.  Where their times cannot tell the order, the version counts."""
+        Versions and markers come in two lists.  Where their times cannot tell the order, the version counts.
+        """
         paginator = self.service.client.get_paginator("list_object_versions")
         pages, best = iter(paginator.paginate(Bucket=self.name, Prefix=self.prefix)), None
         while (page := await self.service.run(next, pages, None)) is not None:
@@ -325,7 +330,7 @@ class Bucket:
             yield self._listed(best)
 
     async def versions(self, path: str) -> AsyncIterator[Entry]:
-        """Those of one object, the newest first, without its delete markers."""
+        """Yield the versions of one object, newest first, without delete markers."""
         paginator, key = self.service.client.get_paginator("list_object_versions"), self.prefix + path
         pages = iter(paginator.paginate(Bucket=self.name, Prefix=key))
         while (page := await self.service.run(next, pages, None)) is not None:
@@ -357,7 +362,7 @@ class Bucket:
                 yield self._listed(found)
 
     async def head(self, path: str, version: str = "") -> Entry:
-        """One object, with its headers.  Raises FileNotFound."""
+        """Look up an object and its headers.  Raises FileNotFound."""
         found = await self.service.call("head_object", **self.at(path, version))
         headers, etag = found["ResponseMetadata"]["HTTPHeaders"], found.get("ETag", "").strip('"')
         return Entry(found.get("ContentLength", 0), etag=etag, headers=headers)
@@ -404,7 +409,7 @@ class Download:
 
     @property
     def checksum(self) -> str:
-        """As the property CHECKSUM has it, or ""."""
+        """The object's checksum in the format of the property CHECKSUM, or ""."""
         for name, value in self.headers.items():
             if name.startswith(CHECKSUM_HEADER) and not name.endswith(("-type", "-algorithm")):
                 return f"{name.removeprefix(CHECKSUM_HEADER).upper()}:{value}"

@@ -89,7 +89,7 @@ class Recorder(SyncObserver):
             self._warnings.append(f"{message}; {hint}" if hint else message)
 
     def result(self) -> SyncResult:
-        """Raises Incomplete."""
+        """The totals of the sync.  Raises Incomplete if any name failed."""
         if self._first and (error := self._first.error):
             failed = count(self._counts["failed"], "name")
             raise Incomplete(f"{failed} failed; {self._first.name}: {error.message}", error.hint)
@@ -165,7 +165,7 @@ async def import_from(
 
 
 def _connect(context: Context, login: Login | str | None) -> Connect:
-    """To the cluster of this login, or else the caller's own."""
+    """A function that connects to the cluster of ``login``, or else to the caller's own."""
     if not login:
         return lambda: nullcontext(Client(context))
     found = logins.given(login)

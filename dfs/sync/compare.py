@@ -88,7 +88,7 @@ Step = Change | Swap | Skipped
 
 
 def local_level(folder: str, mounts: Collection[str]) -> Level:
-    """Blocks."""
+    """The entries of a local folder by name, with "" for the folder itself.  Blocks."""
     if owner := owner_of(folder, mounts):
         return {"": Entry(skipped=Skipped(folder, f"is {owner} and is left out"))}
     try:
@@ -254,7 +254,7 @@ class TreeComparison:
             yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
 
     async def _is_spared(self, path: str, entry: Entry) -> bool:
-        """Whether it, or something in it, is never deleted."""
+        """Whether a path, or anything below it, must not be deleted."""
         if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
             return True
         for name, each in (await self.target(path)).items() if path.endswith("/") else ():
@@ -344,7 +344,7 @@ class FlatComparison:
         await gather(self.reactor, (work() for _ in range(self.parallel)))
 
     async def _batches(self) -> AsyncIterator[list[Change]]:
-        """Here "same" means only that the sizes are."""
+        """Merge the two listings into batches of changes.  At this stage "same" means only equal sizes."""
         source, target, batch = self._listed(self.source), self._listed(self.target), []
         new, old = await anext(source, None), await anext(target, None)
         while new or (old and self.delete):
@@ -363,7 +363,7 @@ class FlatComparison:
         yield batch
 
     async def _listed(self, side: Callable[[], Listing]) -> Listing:
-        """Without what is excluded, and without the marker of the top folder.  Raises DFSError."""
+        """One side's listing, without excluded names and the top folder's marker.  Raises DFSError."""
         last = None
         async for path, entry in side():
             if last is not None and path <= last:  # the merge would take names for missing

@@ -25,7 +25,11 @@ from dfs.sync.route import Route
 
 @frozen
 class DiskRoute(Route):
-    """:ivar mounts: those of the cluster, which are left out."""
+    """
+    The base of the routes between a local folder and the cluster.
+
+    :ivar mounts: those of the cluster, which are left out.
+    """
 
     folder: str
     mounts: frozenset[str]
@@ -102,7 +106,7 @@ class ToDisk(DiskRoute):
         await self.runtime.threads.run(lambda: restore_properties(RealDisk(), self._path(change.path), properties))
 
     async def remove(self, change: Change) -> bool:
-        """False for a folder that still holds something that is left alone."""
+        """Delete a local file or folder.  Returns False for a folder that is not empty."""
         remove = _remove_folder if change.path.endswith("/") else os.unlink
         try:
             await self.runtime.threads.run(lambda: remove(self._path(change.path)))
@@ -113,7 +117,7 @@ class ToDisk(DiskRoute):
         return True
 
     def hidden_beside(self, path: str) -> ToDisk:
-        """The same, with a hidden folder as its target.  Blocks."""
+        """A copy of this route that writes into a new hidden folder beside ``path``.  Blocks."""
         folder = partial_path(self._path(path), 0)
         if os.path.lexists(folder):  # of a run that was killed
             shutil.rmtree(folder)
@@ -121,7 +125,7 @@ class ToDisk(DiskRoute):
         return evolve(self, folder=folder)
 
     def take(self, hidden: ToDisk, path: str) -> None:
-        """Move it from there to its place.  Blocks."""
+        """Move ``path`` from the hidden folder to its real place.  Blocks."""
         os.replace(hidden._path(path), self._path(path))
 
     def _make(self, change: Change) -> None:
@@ -150,7 +154,7 @@ class ToDisk(DiskRoute):
 
 
 def _remove_folder(path: str) -> None:
-    """One that is empty but for unfinished downloads.  Blocks."""
+    """Remove a folder that is empty except for unfinished downloads.  Blocks."""
     for name in () if os.path.islink(path) else filter(is_partial, os.listdir(path)):
         partial = os.path.join(path, name)
         if os.path.isdir(partial) and not os.path.islink(partial):

@@ -10,10 +10,10 @@ from dfs.client.walk import Skipped
 
 
 class SyncObserver:
-    """This one ignores everything; a caller overrides what it shows.  No method may block or raise."""
+    """Receives the events of a sync.  This base class ignores them all.  No method may block or raise."""
 
     def compared(self, number: int) -> None:
-        """So many names were compared."""
+        """Called with the number of names that were compared."""
 
     def differs(self, found: Mismatch) -> None:
         """A dry run or a check has found a difference."""

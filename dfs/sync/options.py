@@ -55,7 +55,9 @@ class TransferOptions:
 
 @frozen
 class SyncOptions:
-    """Each side is a local folder, ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.  Making one raises UsageError.
+    """
+    The options of a sync.  Each side is a local folder, ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.  The constructor
+    raises UsageError.
 
     :ivar is_past: the client reads a former moment.  With ``is_partial``, some files of that moment may be gone.
     """
@@ -81,7 +83,7 @@ class SyncOptions:
 
     @property
     def prefix(self) -> str:
-        """That of the names in the cluster."""
+        """The name prefix of the cluster's side."""
         return under((self.source if self.fetches else self.target).removeprefix(SCHEME).lstrip("/"))
 
     def __attrs_post_init__(self) -> None:

@@ -65,7 +65,7 @@ class RateLimit:
         return max(1, min(self.rate // 4, PIECE) // SMALLEST_PIECE) * SMALLEST_PIECE
 
     async def take(self, count: int) -> None:
-        """Wait until it is the turn of so many bytes."""
+        """Wait until the rate limit allows ``count`` more bytes."""
         now = self.reactor.seconds()
         turn = max(now, self._free_at)
         self._free_at = turn + count / self.rate
@@ -85,7 +85,7 @@ class FlatRoute(Route):
 
     @abstractmethod
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
-        """Copy one file; its size."""
+        """Copy one file, and return its size."""
 
     async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
         reactor = self.runtime.reactor

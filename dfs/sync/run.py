@@ -174,7 +174,10 @@ class Sync:
             self._observer.deleted(change.path)
 
     async def _try(self, change: Change | Swap, work: Awaitable[bool | None]) -> bool:
-        """Whether it was done.  A failure is told, and ends the run only if the cluster is away."""
+        """
+        Apply one change, and return whether it was done.  A failure goes to the observer; only Unavailable ends the
+        run.
+        """
         try:
             return await work is not False
         except Unavailable:

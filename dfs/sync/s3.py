@@ -81,7 +81,7 @@ class BucketRoute(FlatRoute):
         return True
 
     def _begin(self, path: str, listed: Entry) -> Download:
-        """Blocks."""
+        """Start the download of an object.  Blocks."""
         return Download(self.bucket, path, not self.options.ignore_etags, listed.version)
 
     @asynccontextmanager

@@ -36,9 +36,12 @@ if TYPE_CHECKING:
 
 
 async def sync(client: Client, options: SyncOptions, runtime: Runtime, observer: SyncObserver) -> str:
-    """Returns the address of the S3 service, or "".  What fails for single names is only told to the observer.
+    """
+    Run a sync.  Returns the address of the S3 service, or "".  What fails for single names is only told to the
+    observer.
 
-    Raises DFSError, CommandFailed, UsageError."""
+    Raises DFSError, CommandFailed, UsageError.
+    """
     if prefix := options.prefix:
         check_name(prefix)
     if prefix and not await client.folders.exists(prefix):
@@ -208,7 +211,7 @@ class _Sides:
             self.observer.warn(f"{S3}{route.bucket.name} has settings that are not copied: {', '.join(settings)}")
 
     async def _move_bucket(self, route: BucketRoute, top: str) -> None:
-        """One of all buckets.  If it fails, the others are still copied."""
+        """Sync one bucket of a whole service.  If it fails, the others are still copied."""
         try:
             await self._with_bucket(route, top)
         except Unavailable:

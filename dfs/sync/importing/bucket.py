@@ -72,7 +72,7 @@ class BucketImport:
             self._observer.warn(message, "add --delete to delete them here too")
 
     async def copy(self, advance: Callable[[int], None]) -> None:
-        """In a dry run it only tells which settings would be made."""
+        """Import the bucket.  A dry run only reports the settings that it would make."""
         is_real, known = not self._options.dry_run, set(self._record.settings)
         if is_real:
             made = Provenance(self._record.made_ms) if self._record.made_ms else None
@@ -116,7 +116,7 @@ class BucketImport:
         self._observer.left_out(f"{self.name}: {what}")
 
     async def _read_modes(self, left_out: Callable[[str], None]) -> list[tuple[Setting[Any], Any]]:
-        """Without these two settings, no version can be copied as it is."""
+        """Read the source's versioning and object lock, without which versions cannot be copied faithfully."""
         shared = self._route.bucket, self._client, left_out
         versioning, locking = settings.VersioningSetting(*shared), settings.LockSetting(*shared)
         mode, locks = await versioning.there(), await locking.there()
@@ -163,7 +163,7 @@ class BucketImport:
                 self._observer.failed(f"{self.name}, {setting.name}", error)
 
     async def _make(self, setting: Setting[Any], wanted: Any) -> None:
-        """Only a change at the source is followed, so what the owner has set here since stays."""
+        """Apply a setting if it has changed at the source.  Otherwise what the owner has set here stays."""
         options, last = self._options, self._record.settings.get(setting.name, _digest(None))
         if _digest(wanted) == last and not (options.force and wanted is not None):
             return

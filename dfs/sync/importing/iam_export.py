@@ -23,7 +23,7 @@ _ENABLED = ("enabled", "on")
 
 @frozen
 class SourceUser:
-    """``policies`` include those of the user's enabled groups."""
+    """A user of the source.  ``policies`` include those of the user's enabled groups."""
 
     name: str
     secret: str = field(repr=False)
@@ -50,7 +50,10 @@ class IamExport:
 
 
 def read_export(archive: bytes) -> IamExport:
-    """Blocks.  Raises BadRequest for any damage, since the part that is missing could be a denial."""
+    """
+    Parse MinIO's IAM export.  Blocks.  Raises BadRequest for any damage, since the part that is missing could be a
+    denial.
+    """
     files = _unpack(archive)
     policies, gaps = [], []
     for name in files["policies"].names():

@@ -34,14 +34,14 @@ class BadAnswer(BadRequest):
 
 @frozen
 class TagsAndLock:
-    """All that can change about a version."""
+    """The mutable attributes of a version."""
 
     tags: tuple[tuple[str, str], ...] = ()
     lock: Lock = Lock()
 
     @classmethod
     def parse(cls, tags: Iterable[tuple[str, str]], headers: Mapping[str, str]) -> TagsAndLock:
-        """Raises BadAnswer."""
+        """Build one from a version's tags and its object lock headers.  Raises BadAnswer."""
         mode, hold = (headers.get(LOCK_HEADER + name, "").upper() for name in ("mode", "legal-hold"))
         if mode and mode not in MODES:
             raise BadAnswer(f"the source names the unknown lock mode {mode[:40]!r}")
@@ -77,14 +77,17 @@ class SourceVersion:
 
 @frozen
 class Page:
-    """By key, and the newest first.  ``after`` has the key and the version id that ask for the next page."""
+    """
+    A page of versions, sorted by key and then newest first.  ``after`` has the key and the version id that ask for the
+    next page.
+    """
 
     versions: tuple[SourceVersion, ...]
     after: tuple[str, str] | None
 
 
 def time_ms(text: str) -> int:
-    """Raises BadAnswer."""
+    """Parse an ISO 8601 time into milliseconds since 1970.  Raises BadAnswer."""
     try:
         return min(max(1, (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)), LAST_DATE_MS)
     except (ValueError, TypeError):  # the second for a time without a zone
@@ -92,9 +95,11 @@ def time_ms(text: str) -> int:
 
 
 def parse_xml(body: bytes) -> Element:
-    """Without namespaces.  Raises BadAnswer.
+    """
+    Parse an XML answer, dropping its namespace.  Raises BadAnswer.
 
-    MinIO lists each key of an object's metadata as an element, even if that is no valid XML.  Those are left out."""
+    MinIO lists each key of an object's metadata as an element, even if that is no valid XML.  Those are left out.
+    """
     try:
         text = _USER_METADATA.sub("", _NAMESPACE.sub("", body.decode("utf-8-sig"), 1))
         if "<!DOCTYPE" in text or "\0" in text or text.count("<") > MAX_TAGS:
@@ -105,7 +110,7 @@ def parse_xml(body: bytes) -> Element:
 
 
 def parse_page(body: bytes) -> Page:
-    """Of ListObjectVersions.  Raises BadAnswer."""
+    """Parse an answer to ListObjectVersions.  Raises BadAnswer."""
     root = parse_xml(body)
     if root.tag != "ListVersionsResult" or root.findtext("IsTruncated") not in ("true", "false"):
         raise BadAnswer("the source does not list versions as S3 does")

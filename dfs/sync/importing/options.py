@@ -16,7 +16,8 @@ FORCE = "if the source is right, add --force"
 
 @frozen
 class ImportOptions:
-    """Making one raises UsageError.
+    """
+    The options of an import.  The constructor raises UsageError.
 
     :ivar buckets: only these, and no users.
     :ivar delete: follow the deletions of the source, however many they are.

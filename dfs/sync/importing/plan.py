@@ -63,7 +63,7 @@ class Planner:
     force: bool = False
 
     def fingerprint(self, version: Version | FileInfo) -> int | None:
-        """None unless this import has stored it."""
+        """The source's fingerprint of a version, or None unless this import stored it."""
         found = version.provenance if isinstance(version, Version) else version.spec and version.spec.provenance
         return found.fingerprint if found and self.import_id and found.import_id == self.import_id else None
 
@@ -172,7 +172,7 @@ def _matches(rule: ExpiryRule, version: SourceVersion) -> bool:
 
 
 def in_force(lock: Lock | None, now_ms: int) -> Lock:
-    """Without a retention that has ended."""
+    """``lock`` without its retention, if that has expired."""
     lock = lock or Lock()
     return lock if lock.until_ms > now_ms else evolve(Lock(), legal_hold=lock.legal_hold)
 

@@ -36,7 +36,10 @@ class ImportRecord:
         return f"1 {self.import_id:016x} {self.made_ms}{''.join(hashes)}"
 
     async def store(self, client: Client, folder: str) -> ImportRecord:
-        """Returns the folder's record, which is another one if a second import has begun at the same time."""
+        """
+        Save this record in the folder's properties.  Returns the folder's record, which is another one if a second
+        import has begun at the same time.
+        """
         former = (await client.folders.info(folder)).settings.properties or Properties()
         if (there := ImportRecord.of(former)) and (there == self or there.import_id != self.import_id):
             return there

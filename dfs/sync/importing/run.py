@@ -27,9 +27,12 @@ if TYPE_CHECKING:
 async def run_import(
     client: Client, options: ImportOptions, runtime: Runtime, observer: ImportObserver
 ) -> ImportResult:
-    """Returns the comparison.  What is copied, and what fails for one name or bucket, is only told to the observer.
+    """
+    Run an import, and return its final comparison.  What is copied, and what fails for one name or bucket, is only told
+    to the observer.
 
-    Raises DFSError, CommandFailed, UsageError."""
+    Raises DFSError, CommandFailed, UsageError.
+    """
     if not await is_admin(client):
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
@@ -116,7 +119,10 @@ class _Import:
                 self._buckets.remove(bucket)
 
     async def _check_room(self, total: int) -> None:
-        """It is an estimate, and the trash may yield, so this only warns."""
+        """
+        Warn if ``total`` bytes may not fit.  This does not refuse, since the room is an estimate and the trash may
+        yield.
+        """
         room = (await self._client.monitor.health()).room if total else None
         if room is not None and total > room.fits:
             message = f"{format_size(total)} are to be copied, but only about {format_size(room.fits)} fit"

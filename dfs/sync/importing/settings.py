@@ -38,8 +38,10 @@ PERIODS = {"Days": DAY_MS, "Years": DAY_MS * 1461 // 4}
 
 @frozen
 class Setting(ABC, Generic[T]):
-    """:cvar is_late: it could get in the way of the first copy, so it is made after that.
-    :cvar is_harmful: it would delete or publish files that the folder has of its own.
+    """
+    A bucket setting that an import copies.  :cvar is_late: it could get in the way of the first copy, so it is made
+    after that.  :cvar is_harmful: it would delete or publish files that the folder has of its own.
+
     :ivar left_out: is told of each part that dfs cannot express.
     """
 
@@ -53,11 +55,11 @@ class Setting(ABC, Generic[T]):
 
     @abstractmethod
     async def there(self) -> T | None:
-        """At the source."""
+        """The setting's value at the source."""
 
     @abstractmethod
     async def here(self) -> T | None:
-        """In a folder that exists."""
+        """The setting's value in dfs.  The folder must exist."""
 
     @abstractmethod
     async def set(self, value: T | None) -> None: ...
@@ -77,7 +79,7 @@ class Setting(ABC, Generic[T]):
         return (await self.client.folders.info(self.folder)).settings
 
     async def _get(self, query: dict[str, str], path: str = "") -> bytes:
-        """Empty if the bucket or the service has no such setting."""
+        """Fetch the setting's document from the source.  Empty if the bucket or the service has no such setting."""
         try:
             return await self.bucket.service.document(self.bucket.name, query, MAX_LENGTH, path)
         except (FileNotFound, *UNSUPPORTED):
@@ -162,7 +164,7 @@ class LifecycleSetting(Setting[tuple[ExpiryRule, ...]]):
 
 
 class PolicySetting(Setting[tuple[Rule, ...]]):
-    """Only the rules are kept, because MinIO sends the text in another order each time."""
+    """The bucket policy.  Only the rules are kept, because MinIO sends the text in another order each time."""
 
     name, is_harmful = "policy", True
 

@@ -41,7 +41,7 @@ class SourceBucket:
                 done = key
 
     async def versions(self, key: str) -> list[SourceVersion]:
-        """Those of one key, the oldest first."""
+        """The versions of one key, oldest first."""
         found: dict[str, SourceVersion] = {}
         async for versions, _ in self._pages(key, PAGE if self.has_versions else 1):
             found |= {each.version_id: each for each in versions if each.key == key}
@@ -60,7 +60,7 @@ class SourceBucket:
         return True
 
     async def _pages(self, prefix: str, size: int) -> AsyncIterator[tuple[tuple[SourceVersion, ...], bool]]:
-        """Each with whether it is the last."""
+        """Yield each page of versions, and whether it is the last."""
         service = self.bucket.service
         if not (self.has_versions or service.is_minio):  # some services cannot list versions at all
             async for path, entry in evolve(self.bucket, prefix=prefix).entries():
@@ -81,11 +81,11 @@ class SourceBucket:
             yield page.versions, (after := page.after) is None
 
     def entry(self, version: SourceVersion) -> Entry:
-        """By which it is fetched."""
+        """The Entry by which a version is downloaded."""
         return version.entry if self.has_versions else evolve(version.entry, version="")
 
     async def described(self, version: SourceVersion) -> SourceVersion:
-        """With its tags and its lock."""
+        """The version with its tags and its lock, which are fetched if missing."""
         if version.mutable is not None:
             return version
         version_id, tags = self.entry(version).version, []

@@ -108,7 +108,7 @@ class _Run:
         self._brought[policy.name] = wanted
 
     def _name_for(self, policy: NamedPolicy) -> str:
-        """One under which it changes the rights of nobody but the users of this origin."""
+        """A name under which importing a policy changes the rights only of this origin's users."""
 
         def fits(name: str) -> bool:
             if (present := self._policies.get(name)) is None or present.means(policy):
@@ -193,7 +193,7 @@ class _Run:
         return True
 
     async def _key(self, owner: str, access_key: str, secret: str, settings: KeySettings) -> bool:
-        """Returns whether it was up to date."""
+        """Import an access key.  Returns whether it was already up to date."""
         if not self._is_free(owner, access_key, secret):
             return False
         what, users = f"the key {access_key} of {owner}", self._users

@@ -44,7 +44,9 @@ MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
 
 @define
 class Totals:
-    """Of the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others versions.
+    """
+    The sums over the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others
+    versions.
 
     :ivar unlisted: how many imported names the source still serves, but no longer lists.
     """
@@ -234,7 +236,9 @@ class VersionImport:
     # ---- the steps
 
     async def _store(self, version: SourceVersion, present: int, advance: Callable[[int], None]) -> int:
-        """Put it above the file ``present``.  Returns the id of the file that has the name then."""
+        """
+        Store a version as the successor of the file ``present``.  Returns the id of the file that has the name then.
+        """
         name, age_ms = self._folder + version.key, max(0, self._service.now_ms - version.time_ms)
         provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, version.is_null)
 
@@ -272,7 +276,10 @@ class VersionImport:
         self._observer.updated(copy.name)
 
     async def _erase(self, version: Version, present: int) -> None:
-        """It goes to the trash.  The fence keeps a null version that an application has written since."""
+        """
+        Erase a version, which moves it to the trash.  The fence keeps a null version that an application has written
+        since.
+        """
         info, force = version.info, self._planner.force
         versions = (self._client.fenced_by(present) if present else self._client).versions
         try:

@@ -50,7 +50,9 @@ class Check:
                 return
 
     async def _read_feed(self) -> None:
-        """After the sides were read, so that it has every change that they showed."""
+        """
+        Read the change feed.  Call this after reading both sides, so that it covers every change that they showed.
+        """
         while True:
             try:
                 page = await self._client.history.changes(self._folder, self._after)

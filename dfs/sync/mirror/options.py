@@ -66,7 +66,7 @@ class MirrorOptions:
 
 
 def prefix_of(folder: str) -> str:
-    """That of the names in ``dfs:FOLDER``.  Raises UsageError, BadName."""
+    """The name prefix that ``dfs:FOLDER`` stands for.  Raises UsageError, BadName."""
     prefix = under(folder.removeprefix(SCHEME))
     if not folder.startswith(SCHEME) or any(part in ("", ".", "..") for part in prefix[:-1].split("/")):
         raise UsageError(f"{folder!r} is not a folder of a cluster", f"write it as in {SCHEME}photos")
@@ -75,7 +75,7 @@ def prefix_of(folder: str) -> str:
 
 
 def check_place(text: str) -> None:
-    """Raises UsageError, BadName."""
+    """Check that ``text`` names a bucket or a folder of a cluster.  Raises UsageError, BadName."""
     if text.startswith(SCHEME):
         prefix_of(text)
     elif not text.startswith(S3) or not BUCKET.fullmatch(text.removeprefix(S3)):

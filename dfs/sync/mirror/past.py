@@ -57,7 +57,10 @@ async def begin(place: Place) -> None:
 
 
 async def keep(place: Place, is_finished: bool) -> Past:
-    """After a round has saved its state.  Only a finished one is kept, so nothing is thinned out while deletes wait."""
+    """
+    Have the target keep its past, after a round has saved its state.  Only a finished round gets snapshots, so none are
+    thinned out while deletes are held.
+    """
     if isinstance(place, BucketPlace):
         return Past(await place.bucket.has_versions())
     history = await _history(place)
@@ -68,7 +71,10 @@ async def keep(place: Place, is_finished: bool) -> Past:
 
 
 async def end(place: FolderPlace) -> bool:
-    """No round follows a promotion, so the schedules go by the clock from now on.  Returns whether any waited."""
+    """
+    Detach the target's snapshot schedules from the mirror's rounds.  No round follows a promotion, so the schedules go
+    by the clock from now on.  Returns whether any waited.
+    """
     schedules = (await _history(place)).schedules
     if place.prefix != top_folder(place.prefix) or schedules == _by_clock(schedules):
         return False
@@ -123,7 +129,9 @@ async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
 
 
 async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
-    """None unless it is the state after a round.  An earlier one may be."""
+    """
+    The loaded state, or None if it is missing, damaged or from before the first finished round.  An earlier one may be.
+    """
     try:
         state = await loading
     except StateDamaged:

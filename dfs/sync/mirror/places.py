@@ -43,13 +43,13 @@ class Site(NamedTuple):
 def comparison(
     route: FlatRoute, source: Callable[[], Listing], target: Callable[[], Listing], delete: bool
 ) -> FlatComparison:
-    """It leaves out the mirror's own files."""
+    """A comparison of two listings that leaves out the mirror's own files."""
     excludes, reactor = Excludes([f"/{name}" for name in OWN_FILES]), route.runtime.reactor
     return FlatComparison(source, target, route.is_same, delete, excludes, "", reactor, route.options.at_once)
 
 
 async def stored_entry(client: Client, prefix: str, path: str) -> Entry | None:
-    """By ``open``, because many of those share one request."""
+    """Look up a file, or return None.  This uses ``open``, because those calls are batched."""
     try:
         info = (await client.open(prefix + path)).info
     except (FileNotFound, BadName):  # the second: no file can have so long a name
@@ -80,7 +80,10 @@ class FolderPlace:
             return None
 
     async def save(self, state: State) -> State:
-        """Returns the state with its new version.  Raises PreconditionFailed if another one was saved meanwhile."""
+        """
+        Save the state, and return it with its new version.  Raises PreconditionFailed if another one was saved
+        meanwhile.
+        """
         result = await self.client.upload(
             state.encode(), self.prefix + STATE, replace=not state.version, if_version=int(state.version or 0) or None,
             replication=self.setup.transfer.replication, properties=Properties(content_type=JSON),
@@ -100,7 +103,7 @@ class FolderPlace:
         return (await self.client.history.moment(self.prefix, partial=True)).stamp
 
     async def epoch(self) -> int:
-        """Each recovery of the cluster begins another one."""
+        """The cluster's epoch, which changes with each recovery."""
         return epoch_of((await self.client.status()).term)
 
     async def site(self) -> Site:
@@ -153,7 +156,10 @@ class BucketPlace:
             return None
 
     async def save(self, state: State) -> State:
-        """Only a state in a dfs cluster has a version, because some other services refuse conditional writes."""
+        """
+        Save the state in the bucket.  Only a state in a dfs cluster has a version, because some other services refuse
+        conditional writes.
+        """
         headers = {"Content-Type": JSON} | ({"If-Match": state.version} if state.version else {})
         etag = await self.bucket.send("put_object", STATE, state.encode(), Headers=headers)
         return evolve(state, version=state.version and etag)

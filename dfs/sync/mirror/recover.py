@@ -59,7 +59,7 @@ class Inventory:
         self._state, self._found, self._names = state, census.Census(), 0
 
     async def count(self, listing: Listing) -> Listing:
-        """The same listing, counted on its way."""
+        """Pass a listing through, and count its names."""
         async for path, entry in listing:
             self._names += path not in OWN_FILES
             self._found[census.slot(path)] += census.is_file(path)
@@ -82,7 +82,7 @@ def _recovered(place: Place, state: State, missing: int, undone: int = 0) -> Rec
 
 
 async def _state_of(place: Place, state: State | None = None) -> State:
-    """It warns of what the copy lacks.  Raises FileNotFound."""
+    """Load the mirror's state, and warn of what the copy lacks.  Raises FileNotFound."""
     warn = place.setup.observer.warn
     if (state := state or await place.load()) is None:
         raise FileNotFound(f"no mirror has written to {place.title}", "check the name; `dfs sync` copies any folder")
@@ -142,7 +142,8 @@ async def _shut_out_mirror(place: FolderPlace, state: State) -> State:
 
 
 async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, ask: Ask | None) -> int:
-    """Returns how many names it has put back.
+    """
+    Undo the changes of an unfinished round.  Returns the number of names restored.
 
     :param saved_ms: when the last finished round saved its state.
     """

@@ -94,7 +94,7 @@ class Round:
         return Moment(self._folder, stamp, 0, True, 0)
 
     async def run(self) -> None:
-        """Raises DFSError if either side cannot be used."""
+        """Run the round.  Raises DFSError if either side cannot be used."""
         mirror, state = self._mirror, self._state
         changes = await self._changes(0)
         retried = state.owed if self._retries else {}
@@ -267,7 +267,10 @@ class Round:
         return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
 
     async def _has_shrunk(self, vanished: Paths) -> bool:
-        """Once deletes are held, only the return of the lost files counts.  New files do not make up for them."""
+        """
+        Whether the folder has lost so many files that deletes must be held.  Once deletes are held, only the return of
+        the lost files counts.  New files do not make up for them.
+        """
         left = self._census.total()
         if self._state.is_holding and self._mirror.position:
             former, kept = self._client.at(self._moment(self._mirror.position)), self._state.files

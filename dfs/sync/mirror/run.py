@@ -67,7 +67,9 @@ class Runner:
         self._saved_settings: dict[str, Any] | None = None
 
     async def run(self) -> RoundResult:
-        """It returns only with ``once``, which also raises the DFSError of an outage."""
+        """
+        Run rounds forever, retrying after outages.  With ``once`` it returns, or raises the DFSError of an outage.
+        """
         while True:
             try:
                 async with self._setup.folder_cluster() as client:
@@ -127,7 +129,10 @@ class Runner:
         return found.mirror, found.lag_ms is not None
 
     async def _load(self, mirror: Mirror, place: Place) -> State | None:
-        """None if the target has no state, or is taken over.  Raises CommandFailed if it is not this mirror's."""
+        """
+        Load the mirror's state from the target.  None if the target has no state, or is taken over.  Raises
+        CommandFailed if it is not this mirror's.
+        """
         if self._options.take_over and not self._has_begun:
             return None
         if (state := await place.load()) is not None:

@@ -24,7 +24,7 @@ def _rule(saved: dict[str, Any], folder: str) -> m.ExpiryRule:
 
 
 async def settings_of(client: Client, folder: str) -> dict[str, Any]:
-    """As JSON has them.  This needs only the rights to read and list."""
+    """A folder's settings as a JSON document.  This needs only the rights to read and list."""
     found = (await client.folders.info(folder)).settings
     quotas = [each.quota async for each in client.folders.usage(folder) if each.folder == folder]
     others = {"object lock": found.locking, "public access": found.public != m.Public(), "redundancy": found.policy}

@@ -66,7 +66,10 @@ class State:
     version: str = ""
 
     def is_of(self, epoch: int) -> bool:
-        """False if the target's cluster was recovered since.  It may have lost changes, and issues stamps again."""
+        """
+        Whether the state is of this epoch, which it is not if the target's cluster was recovered since.  It may have
+        lost changes, and issues stamps again.
+        """
         return self.own_epoch in (-1, epoch)
 
     def encode(self) -> bytes:
@@ -75,7 +78,7 @@ class State:
 
 
 def decode(data: bytes, where: str, version: str = "") -> State:
-    """Raises CommandFailed."""
+    """Parse a mirror's state file.  Raises CommandFailed."""
     try:
         found = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1} | json.loads(data) | {"version": version}
         if found["format"] > FORMAT:
