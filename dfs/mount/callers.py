@@ -30,7 +30,10 @@ def process_of(thread: int) -> int:
 
 
 def has_signal(thread: int, signals: int) -> bool:
-    """Whether one of this mask waits to be delivered to the thread.  True for a thread that /proc does not show."""
+    """
+    Whether a signal of the mask ``signals`` is pending for the thread, and not blocked.  True for a thread that /proc
+    does not show.
+    """
     masks = [int(mask, 16) for mask in re.findall(rb"\n(?:SigPnd|ShdPnd|SigBlk):\s*(\w+)", _status(thread))]
     if not masks:
         return True

@@ -54,7 +54,7 @@ class Channel:
         self._rest: Deferred[None] = succeed(None)
 
     async def serve(self) -> None:
-        """Return when the folder is unmounted and every file is stored."""
+        """Serve the kernel's requests, until the folder is unmounted and every file is stored."""
         self._reactor.addReader(self)
         while not self._is_unmounted:
             self._rest = pause(self._reactor, STORE_EVERY)
@@ -204,7 +204,9 @@ class Channel:
                 os.writev(self._descriptor, [ANSWER.pack(ANSWER.size + len(body), code, number), body])
 
     async def _notify(self, kind: int, notices: list[bytes]) -> None:
-        """On a thread and without a turn: the kernel may first wait for our answer to another request."""
+        """
+        Send notices to the kernel, on a thread and without taking a turn: it may first wait for another answer of ours.
+        """
 
         def notify() -> None:
             for notice in notices:

@@ -60,7 +60,7 @@ class WriteOptions:
 
 @frozen
 class EarlyUpload:
-    """It runs while the file is written.  Its failure is its result."""
+    """An upload that runs while the file is still being written.  A failure is returned as its result."""
 
     name: str
     source: CopySource
@@ -97,7 +97,8 @@ class OpenFile:
 
 @define(eq=False)
 class Handle:
-    """One ``open``.  Each reads ahead for itself.
+    """
+    The handle of one ``open`` call, with its own read-ahead.
 
     :ivar is_direct: its reads and writes go past the kernel's cache.
     :ivar losses: those of the file that this handle was told of.
@@ -139,7 +140,8 @@ class Files:
                 raise refusal(errno.EACCES)
 
     async def open(self, inode: Inode, flags: int, is_fresh: bool = False) -> Handle:
-        """Raises ESTALE where the name has another version now: the kernel then looks it up and opens that.
+        """
+        Open a file.  Raises ESTALE where the name has another version now: the kernel then looks it up and opens that.
 
         :param is_fresh: the inode was made or looked up for this very call.
         """
@@ -253,7 +255,7 @@ class Files:
         return file.copy
 
     async def _prepare(self, file: OpenFile, offset: int, needed: int) -> None:
-        """For a change at ``offset``, after which ``needed`` of the stored bytes are still in use."""
+        """Prepare the local copy for a change at ``offset``, after which ``needed`` stored bytes are still in use."""
         copy = self._copy(file)
         file.is_extended &= offset >= file.stored
         if offset < copy.size - TAIL or (file.early is not None and offset <= file.early.source.taken):
@@ -348,7 +350,7 @@ class Files:
             handle.losses = handle.file.losses
 
     async def release(self, handle: Handle) -> None:
-        """After the last ``close`` or ``munmap`` of a handle.  No program hears of an error here."""
+        """Release a handle after its last ``close`` or ``munmap``.  No program hears of an error here."""
         file = handle.file
         if handle.reader is not None:
             handle.reader.close()

@@ -55,7 +55,7 @@ def pair(text: str) -> tuple[int, int] | None:
 
 
 def type_of(properties: Properties) -> int:
-    """Of what is no folder, as in ``st_mode``."""
+    """The ``st_mode`` file type of anything but a folder."""
     if not properties.own:
         return modes.S_IFREG
     if properties.get(LINK):
@@ -65,7 +65,10 @@ def type_of(properties: Properties) -> int:
 
 
 def with_mode(properties: Properties, mode: int) -> Properties:
-    """In properties 0 is "unknown", so a mode without permissions keeps a bit of the type."""
+    """
+    A copy of ``properties`` with this mode.  In properties 0 is "unknown", so a mode without permissions keeps a bit of
+    the type.
+    """
     return evolve(properties, mode=modes.S_IMODE(mode) or modes.S_IFREG)
 
 
@@ -110,7 +113,7 @@ class Dentry:
     lock: Lock = Factory(Lock)
 
     def detach(self) -> None:
-        """Take it out of its folder."""
+        """Remove this entry from its parent folder."""
         if self.parent is not None and self.parent.children.get(self.part) is self:
             del self.parent.children[self.part]
 
@@ -159,7 +162,7 @@ class Inode:
 
     @property
     def name(self) -> str:
-        """In the cluster; that of a folder ends in ``/``."""
+        """The inode's name in the cluster.  A folder's name ends in ``/``."""
         name, inode = "", self
         while inode.dentry.parent is not None:
             name, inode = inode.dentry.part + "/" * inode.is_folder + name, inode.dentry.parent
@@ -172,7 +175,7 @@ class Inode:
         return self.type | modes.S_IMODE(self.properties.mode or (0o755 if self.is_folder else 0o644))
 
     def name_of(self, part: str) -> str:
-        """Of a file in this folder.  Raises OSError."""
+        """The cluster's name for the file ``part`` in this folder.  Raises OSError."""
         name = self.name + part
         if len(part.encode()) > LONGEST_PART or len(name.encode()) >= MAX_NAME:
             raise refusal(errno.ENAMETOOLONG)
@@ -194,7 +197,8 @@ class Inode:
 
 
 class Inodes:
-    """By number, the oldest first.  One stays until the kernel forgets it.
+    """
+    The inode table, by number and oldest first.  An inode stays until the kernel forgets it.
 
     :ivar stale: the inodes whose pages the kernel must drop, each from an offset on.
     """
@@ -286,14 +290,14 @@ class Inodes:
         return inode.is_dirty or inode.dentry.lock.locked or inode.edited_at >= asked_at
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
-        """This mount changed its attributes or its name; if ``modified``, its bytes or the names in it."""
+        """Update an inode's ctime after a change through this mount, and with ``modified`` its mtime too."""
         inode.edited_at, inode.changed_ns, inode.told_change_ms = self.reactor.seconds(), time.time_ns(), None
         if modified:
             inode.accessed_ns = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
             inode.modified_ns = inode.changed_ns
 
     def invalidate(self, inode: Inode, offset: int) -> None:
-        """Its size, and its bytes from this offset on, have changed without the kernel's cache."""
+        """Mark the kernel's cache of an inode as stale: its size, and its bytes from ``offset`` on."""
         offset -= offset % PAGE
         self.stale[inode] = min(offset, self.stale.get(inode, offset))
         inode.cached = min(inode.cached, offset)

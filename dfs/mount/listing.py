@@ -14,7 +14,11 @@ MARKERS = 32  # asked for at once
 
 
 class Name(NamedTuple):
-    """:ivar lacks_marker: it is a folder whose marker was not asked for yet; pages name folders without them."""
+    """
+    An entry of a folder listing.
+
+    :ivar lacks_marker: it is a folder whose marker was not asked for yet; pages name folders without them.
+    """
 
     part: str
     type: int

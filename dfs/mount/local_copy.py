@@ -62,7 +62,8 @@ def abandoned(folder: str) -> list[str]:
 
 
 class LocalCopy:
-    """One call at a time.  Each raises DiskError or OSError.
+    """
+    The local copy of a file that is being changed.  Make one call at a time; each raises DiskError or OSError.
 
     :param name: the file's name in the cluster, after which the copy is named.
     :ivar missing: so many bytes at the beginning are in the cluster only.
@@ -156,7 +157,7 @@ class CopySource:
         return self._chunk_size
 
     def end(self) -> None:
-        """Nothing more is written."""
+        """Fix the size of the source, because writing has ended."""
         self.size = self._copy.size - self._start
         self.grown.open()
 
@@ -173,7 +174,7 @@ class CopySource:
         return FileBody(copy.file, index, start, self.taken - start, self.taken == copy.size)
 
     async def check_unchanged(self) -> None:
-        """Whoever changes what was taken cancels the upload first."""
+        """Do nothing: a write to bytes that were already read cancels the upload first."""
 
     def close(self) -> None:
         """The copy stays."""

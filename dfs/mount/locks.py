@@ -34,7 +34,7 @@ class Lock:
     process: int = 0
 
     def meets(self, other: Lock, gap: int = 0) -> bool:
-        """Whether they are of one kind and overlap; with a gap of 1 also whether they touch."""
+        """Whether two locks are of one kind and overlap.  With a ``gap`` of 1, adjacent ranges count too."""
         return self.is_flock == other.is_flock and self.first <= other.last + gap and other.first <= self.last + gap
 
 
@@ -123,7 +123,7 @@ class Locks:
             waiter.callback(None)
 
     def _would_deadlock(self, file: Hashable, lock: Lock) -> bool:
-        """Whether those for whom its owner would wait are waiting for that owner, directly or through others."""
+        """Whether waiting for this lock would close a cycle of owners that wait for one another."""
         awaited: set[int] = set()
         wishes = [(file, lock)]
         while wishes:

@@ -40,7 +40,7 @@ class Namespace:
         self.touched: dict[Inode, int] = {}
 
     async def load_root(self) -> None:
-        """Its attributes, where it has a marker."""
+        """Load the root folder's attributes from its marker, if it has one."""
         root = self._inodes.root
         for info in await self._first(root.name, 1):
             if info.name == root.name:
@@ -136,7 +136,10 @@ class Namespace:
             self._touch(folder)
 
     async def _rename_folder(self, name: str, target: str) -> None:
-        """Raises FolderNotEmpty if the target has files, also when another machine has just renamed a folder to it."""
+        """
+        Rename a folder in the cluster.  Raises FolderNotEmpty if the target has files, also when another machine has
+        just renamed a folder to it.
+        """
         folders = self._client.folders
         try:
             result = await folders.rename(name, target, exclusive=True)
@@ -190,7 +193,7 @@ class Namespace:
                 await self._files.store(self._files.opened[inode])
 
     async def truncate(self, inode: Inode, size: int) -> None:
-        """By name, so no ``close`` follows."""
+        """Truncate a file by name.  No ``close`` follows, so this opens and releases its own handle."""
         handle = await self._files.open(inode, os.O_WRONLY)
         try:
             await self._files.truncate(handle.file, size, UNKNOWN)
@@ -200,7 +203,10 @@ class Namespace:
     async def set_attributes(
         self, inode: Inode, mode: int | None, uid: int | None, gid: int | None, modified_ns: int | None
     ) -> None:
-        """None leaves one as it is.  Those of a changed file are stored with its bytes, unless these are appended."""
+        """
+        Set mode, owner and mtime; None leaves a value unchanged.  A changed file's attributes are stored with its
+        bytes, unless these are appended.
+        """
 
         def changed() -> Properties:
             properties = inode.properties if mode is None else with_mode(inode.properties, mode)

@@ -184,8 +184,10 @@ class Operations:
         await self.namespace.rename(request.inode, old, self.inodes.known[folder], new, replace=not flags)
 
     async def open(self, request: Request, flags: int) -> bytes:
-        """After ESTALE the kernel tries only once more.  That try takes the version that it just looked up, so a file
-        that changes all the time can be opened."""
+        """
+        Open a file.  After ESTALE the kernel tries only once more.  That try takes the version that it just looked up,
+        so a file that changes all the time can be opened.
+        """
         is_fresh = self._reopening.pop(request.thread, None) == request.inode.name
         try:
             handle = await self.files.open(request.inode, flags, is_fresh)
@@ -293,7 +295,10 @@ def _lock(handle: int, owner: int, first: int, last: int, kind: int, process: in
 
 
 class Operation(NamedTuple):
-    """:ivar fields: those of the request that are used.
+    """
+    A row of the table of FUSE operations.
+
+    :ivar fields: those of the request that are used.
     :ivar signals: see :class:`Request`.  A change of names has none: it must not happen after its caller has gone on.
     """
 
