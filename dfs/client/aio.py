@@ -52,12 +52,12 @@ class AsyncioFile:
 
     @property
     def info(self) -> FileInfo:
-        """What is known of it."""
+        """The file's FileInfo."""
         return self._file.remote.info
 
     @property
     def size(self) -> int:
-        """Bytes."""
+        """The file's size in bytes."""
         return self._file.remote.size
 
     @overload
@@ -80,7 +80,7 @@ class AsyncioFile:
             yield line
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """Go on reading there; the new position."""
+        """Set the read position, and return it."""
         return self._file.remote.seek(offset, whence)
 
     def tell(self) -> int:

@@ -93,12 +93,12 @@ class BlockingFile(io.BufferedReader):
 
     @property
     def info(self) -> FileInfo:
-        """What is known of it."""
+        """The file's FileInfo."""
         return self._file.remote.info
 
     @property
     def size(self) -> int:
-        """Bytes."""
+        """The file's size in bytes."""
         return self._file.remote.size
 
     @overload

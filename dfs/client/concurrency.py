@@ -31,7 +31,7 @@ async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any
 
 
 async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Awaitable[None]], at_once: int) -> None:
-    """Work on so many items at once.  None of them may be None.  It fails as :func:`gather` does."""
+    """Run ``work`` on the items, ``at_once`` at a time.  No item may be None.  It fails as :func:`gather` does."""
     feeding = Lock()
 
     async def take() -> T | None:

@@ -32,8 +32,10 @@ def within(offset: int, length: int, at: int, pieces: Sequence[memoryview]) -> t
 
 
 class FileDestination:
-    """``length`` bytes of a file from ``start`` on, that stand for ``offset`` and on of the chunk; what lies outside is
-    dropped.  The file has its whole length already, and zeros stay holes in it."""
+    """
+    Writes ``length`` bytes of a chunk, from ``offset`` on, into a file at ``start``.  Other bytes are dropped.  The
+    file has its whole length already, and zeros stay holes in it.
+    """
 
     def __init__(self, file: IDiskFile, start: int, offset: int, length: int) -> None:
         self._file = file
@@ -54,7 +56,7 @@ class FileDestination:
 
 
 class MemoryDestination:
-    """A buffer of ``length`` bytes that stand for ``offset`` and on of the chunk; what lies outside is dropped."""
+    """A buffer for ``length`` bytes of a chunk, from ``offset`` on.  Other bytes are dropped."""
 
     def __init__(self, offset: int, length: int) -> None:
         self.data = bytearray(length)

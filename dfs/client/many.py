@@ -254,7 +254,10 @@ class UploadMany:
 
 
 class DownloadMany:
-    """:param skip_same: a file that is there with the same bytes is as good as downloaded.
+    """
+    Downloads many files concurrently.
+
+    :param skip_same: a file that is there with the same bytes is as good as downloaded.
     :param sync: each file is durable before it is told of.
     """
 

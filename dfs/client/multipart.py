@@ -43,7 +43,10 @@ def condition(replace: bool, if_version: int | None) -> int:
 
 
 class Multipart:
-    """``fs.multipart``.  Calls raise UploadGone for an upload that was aborted, has expired or is completed."""
+    """
+    ``fs.multipart``: upload a file in parts.  Calls raise UploadGone for an upload that was aborted, has expired or is
+    completed.
+    """
 
     def __init__(self, requests: SharedRequests, recipes: RecipeQueue) -> None:
         self._requests, self._context, self._recipes = requests, requests.context, recipes

@@ -46,7 +46,10 @@ class ReactorThread:
         self._thread.start()
 
     def begin(self, work: Work[T]) -> Future[T]:
-        """Call ``work`` on the reactor's thread; its coroutine's result.  Cancelling the future cancels it."""
+        """
+        Run ``work`` on the reactor's thread, and return a future of its result.  Cancelling the future cancels the
+        work.
+        """
         if threading.current_thread() is self._thread:
             raise RuntimeError("a blocking call cannot be made from a callback of the client; use another thread")
         future: Future[T] = Future()
@@ -263,7 +266,7 @@ class ThreadFile:
         return self._client.begin(run)
 
     def close(self) -> None:
-        """Let go of it.  Never waits, for garbage collection calls this on any thread."""
+        """Close the file.  Never waits, for garbage collection calls this on any thread."""
         self._client.soon(self.remote.close)
 
 

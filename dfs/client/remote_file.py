@@ -157,7 +157,7 @@ class RemoteFile:
 
     @property
     def size(self) -> int:
-        """Bytes."""
+        """The file's size in bytes."""
         return self.info.size
 
     @property

@@ -84,7 +84,7 @@ def has_same_bytes(one: FileInfo, other: FileInfo) -> bool:
 
 
 def differs(found: Difference) -> bool:
-    """Whether its two sides differ in more than their checksums."""
+    """Whether the two sides of a Difference differ in more than their checksums."""
     return found.kind is not DifferenceKind.PROPERTIES or _comparable(found.before) != _comparable(found.after)
 
 

@@ -21,7 +21,7 @@ Stored = tuple[FileId, Recipe]
 
 @frozen
 class ComposedFile:
-    """``shortage`` says why it is not whole."""
+    """A composed file that a rebuild has found.  ``shortage`` says why it is incomplete."""
 
     content: FileId
     recipe: Recipe
@@ -44,7 +44,11 @@ class Composition:
 
 
 def compositions(recipes: Mapping[FileId, Recipe], digests: Mapping[FileId, bytes]) -> Iterator[Composition]:
-    """:param digests: of all content that is whole."""
+    """
+    Group recipes by their extent list, and yield the composition of each list.
+
+    :param digests: of all content that is whole.
+    """
     lists: dict[int, list[Stored]] = defaultdict(list)
     for content, recipe in sorted(recipes.items()):
         lists[recipe.extents].append((content, recipe))

@@ -30,7 +30,7 @@ POLL = 0.25
 
 @frozen
 class KeyState:
-    """``absent``: the nodes that do not answer, and so may lack the ring."""
+    """The state of the cluster's key ring.  ``absent``: the nodes that do not answer, and so may lack the ring."""
 
     ring: Ring
     absent: tuple[str, ...]

@@ -108,8 +108,10 @@ class Membership:
         return await self._change(MemberChange.REMOVE, name)
 
     async def transfer(self, to: str | None = None) -> str:
-        """Transfer leadership to ``to``, or to the voter with the most of the log; the name of the new leader.
-        Raises NoSuchMember, Unavailable."""
+        """
+        Transfer leadership to ``to``, or to the most up-to-date voter.  Returns the new leader's name.  Raises
+        NoSuchMember, Unavailable.
+        """
         found = await self._of_leader()
         if to is None:
             others = [member for member in found.members if member.voter and member.name != found.leader]

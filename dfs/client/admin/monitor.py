@@ -63,8 +63,12 @@ MAX_BUCKETS = 200
 
 @define
 class Snapshot:
-    """:ivar status: the document of ``dfs status --json``.
-    :ivar servers: the counters of each process, by role and name."""
+    """
+    The status and the counters of a cluster at one moment.
+
+    :ivar status: the document of ``dfs status --json``.
+    :ivar servers: the counters of each process, by role and name.
+    """
 
     status: dict[str, Any]
     servers: dict[str, dict[str, Metrics]] = Factory(lambda: {"s3": {}, "meta": {}, "chunk": {}})

@@ -75,7 +75,10 @@ LAST = b"\xff" * 12
 
 @frozen
 class Settings:
-    """``patience`` in seconds for each question; ``allow_missing``: go on without servers that do not answer."""
+    """
+    The options of a rebuild.  ``patience`` in seconds for each question; ``allow_missing``: go on without servers that
+    do not answer.
+    """
 
     key: bytes
     meta: tuple[str, ...]
@@ -87,7 +90,7 @@ class Settings:
 
 @define
 class Report:
-    """The sum."""
+    """The totals of a rebuild."""
 
     servers: list[str] = field(factory=list)
     absent: list[str] = field(factory=list)
@@ -251,7 +254,7 @@ class Rebuild:
         await metadata.stop()
 
     async def close(self) -> None:
-        """:meth:`run` does this by itself."""
+        """Close all connections.  :meth:`run` does this by itself."""
         for server in self._servers:
             server.close()
         await self._pool.stop()
@@ -259,7 +262,7 @@ class Rebuild:
     # ---- backups of the metadata, which are read while there is none
 
     async def find_backups(self) -> list[Candidate]:
-        """The oldest first.  Raises DFSError."""
+        """The metadata backups that the chunk servers hold, oldest first.  Raises DFSError."""
         await self._reach_servers(b"")
         backups = []
         async for candidate in self._candidates(counting=True):

@@ -178,7 +178,7 @@ class Assembly:
             self._contradictions.append(sentence)
 
     def finish(self) -> Candidate:
-        """The verdict."""
+        """Finish the assembly, and return the file as a Candidate."""
         self._add_shards()
         label = self._label or self._guess()
         chunk_size = label.chunk_size
@@ -218,7 +218,7 @@ class Assembly:
         return last.index + 1 if last.length < label.chunk_size or self._label is None else None
 
     def _fits(self, chunk: CommittedChunk, label: Label, count: int | None) -> bool:
-        """Whether its length is that of its place."""
+        """Whether a chunk has the length that its position in the file requires."""
         if count is None or chunk.index < count - 1:
             return chunk.length == label.chunk_size
         if label.size is not None:
@@ -290,7 +290,7 @@ class Names:
             self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name, FileId(0)))
 
     def name_of(self, candidate: Candidate) -> tuple[str, str]:
-        """The name to recover it under, and why that is not its own ("" where it is)."""
+        """The name under which to recover a file, and the reason if that is not its own."""
         if not candidate.name:
             return lost_name(candidate), "no replica names it (stored by an older version); its end is taken on trust"
         if (part := candidate.part) is not None:
@@ -302,7 +302,7 @@ class Names:
 
 
 def lost_name(candidate: Candidate) -> str:
-    """Where a file goes whose name is another's or not known: apart by its id."""
+    """The name for a file whose own is taken or unknown.  It lies below LOST, and contains the file's id."""
     apart = f"{LOST}/{candidate.file_id:016x}"
     whole = f"{apart}/{candidate.name}"
     return whole if candidate.name and len(whole.encode()) <= MAX_NAME else apart

@@ -35,7 +35,11 @@ AT: dict[type[Any], tuple[type[Any], type[Any]]] = {
 
 @define
 class AnyMember:
-    """:ivar seen: the highest applied index of all answers."""
+    """
+    Sends reads to any metadata server, instead of only to the leader.
+
+    :ivar seen: the highest applied index of all answers.
+    """
 
     caller: LeaderCaller
     seen: int = 0

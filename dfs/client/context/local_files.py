@@ -29,7 +29,10 @@ HELD_OFF = 60.0  # seconds for which a disk is left to its server after an error
 
 
 class LocalFiles:
-    """:param patience: seconds for which a disk is waited for.
+    """
+    Reads replicas directly from the disks of this machine's chunk servers.
+
+    :param patience: seconds for which a disk is waited for.
     :ivar disk_keys: without them an encrypted disk is left to its server.
     """
 
@@ -110,7 +113,7 @@ class LocalFiles:
 
 
 def _failed(failure: object) -> None:
-    """A defect.  The reader goes on when its patience is over."""
+    """Log an unexpected failure.  The reader goes on when its patience is over."""
     _log.failure("reading a file of this machine failed", failure)  # type: ignore[arg-type]
 
 

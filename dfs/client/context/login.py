@@ -26,7 +26,11 @@ def with_login(identity: Identity, login: Login | None) -> Identity:
 
 @define
 class LoginSearch:
-    """:ivar probe: asks for the cluster's id, while it does."""
+    """
+    The search for a cluster's saved login.
+
+    :ivar probe: asks for the cluster's id, while it does.
+    """
 
     login: Login | None = None
     is_over: bool = True

@@ -35,7 +35,7 @@ class Patience:
         self._moves = False
 
     def moved(self) -> None:
-        """Some of its bytes moved."""
+        """Record that the transfer has made progress."""
         if self._since is not None:
             now = self._seconds()
             if not self._moves:

@@ -95,7 +95,7 @@ NO_LOCKS = (errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOLCK)
 
 @implementer(IDiskLock)
 class NoLock:
-    """Where there are none: two downloads to one name at once may then disturb one another."""
+    """A stand-in where file locks are unavailable.  Two downloads to one name may then disturb each other."""
 
     def release(self) -> None:
         """Nothing is held."""

@@ -24,7 +24,7 @@ class PolicyTooLarge(BadPolicy):
 
 
 class UnsupportedPolicy(BadPolicy):
-    """dfs cannot enforce it exactly."""
+    """A policy that dfs cannot enforce exactly."""
 
 
 def unsupported(what: str, instead: str) -> UnsupportedPolicy:

@@ -211,7 +211,7 @@ def action_names(actions: int) -> list[str]:
 
 
 def policy_text(policy: NamedPolicy) -> str:
-    """The document that it was made from, or one that says the same."""
+    """The IAM document that a policy was made from, or an equivalent one."""
     if policy.text:
         return policy.text
     statements: list[dict[str, Any]] = []

@@ -68,7 +68,10 @@ class Coalescer(Generic[Part, Outcome]):
         """Requests made so far."""
 
     def add(self, part: Part) -> Deferred[Outcome]:
-        """The part's outcome.  Raises Busy.  Cancelling forgets it; a request that was sent already is not stopped."""
+        """
+        Queue a part for the next batch, and return its outcome.  Raises Busy.  Cancelling forgets it; a request that
+        was sent already is not stopped.
+        """
         if len(self._waiting) >= WAITING:
             raise Busy("too many small files wait to be sent")
         waiting: _Waiting[Part, Outcome] = _Waiting(

@@ -143,8 +143,10 @@ class SmallWriter:
         return file_digest(self._sha256 if self._content else b"")
 
     async def write_reserved(self, file: SmallUpload) -> tuple[BegunUpload | None, bool]:
-        """The reserved id, if it got one, and whether the file appeared.  If not it never will under this id, so
-        another try cannot make it twice."""
+        """
+        Try to store the file under a reserved id.  Returns the reservation, if any, and whether the file appeared.  If
+        not it never will under this id, so another try cannot make it twice.
+        """
         if not self._content:
             return None, False
         if file.scheme is not None:
@@ -208,7 +210,7 @@ class SmallWriter:
             raise
 
     async def _store(self, begun: BegunUpload, alone: bool) -> bool:
-        """Make the chunk durable and committed; whether the file has its name."""
+        """Store and commit the chunk.  Returns whether the file has its name."""
         if not alone:
             try:
                 return await self._put(begun)

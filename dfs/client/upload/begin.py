@@ -97,7 +97,7 @@ class LateProperties:
 
 @record
 class UploadOptions:
-    """What the user asked for; ``chunk_size`` and ``parallel`` are None where nobody did."""
+    """The options of an upload.  ``chunk_size`` and ``parallel`` are None unless the user chose them."""
 
     name: str
     chunk_size: int | None
@@ -214,7 +214,7 @@ def _stored_samples(body: FileBody) -> int:
 
 
 async def abort_upload(context: Context, granted: UploadGranted) -> None:
-    """Tell metadata, so that the chunks are collected now and not after a day; the lease's end does it else."""
+    """Abort an upload, so that its chunks are collected now.  If this fails, they are collected when it expires."""
     with context.session.operation() as operation:
         request = AbortUpload(operation, granted.file_id, granted.epoch)
         telling = context.caller.call(request, GIVING_UP, patience=GIVING_UP)

@@ -31,7 +31,10 @@ STALE = 7 * 86400.0  # seconds after which nobody is expected to resume an uploa
 
 @record
 class Manifest:
-    """``state`` is ``open`` or ``committed``; ``modified`` and ``size`` are the local file's."""
+    """
+    The local record from which an interrupted upload is resumed.  ``state`` is ``open`` or ``committed``; ``modified``
+    and ``size`` are the local file's.
+    """
 
     cluster: str
     name: str
@@ -60,7 +63,7 @@ class Manifest:
 
 
 def manifest_key(cluster: str, name: str, path: str, size: int, modified: float) -> str:
-    """64 hex digits."""
+    """The key that identifies an upload's manifest: 64 hex digits."""
     return hashlib.sha256(json.dumps([cluster, name, path, size, repr(modified)]).encode()).hexdigest()
 
 

@@ -85,7 +85,7 @@ class Upload:
         self.degraded = granted.degraded
 
     async def run(self) -> bytes:
-        """Store every chunk; the file's digest.  Then :meth:`commit`."""
+        """Store every chunk, and return the file's digest.  Then :meth:`commit`."""
         reactor = self._context.runtime.reactor
         storing = Deferred.fromCoroutine(self._work() if self._workers == 1 else self._work_together())
         lost: list[BaseException] = []
@@ -201,7 +201,7 @@ class LeaseRenewal:
             await pause(self._reactor, self._interval)
 
     def stop(self) -> None:
-        """Renew no more."""
+        """Stop renewing the lease."""
         if self._running is not None:
             self._running.cancel()
         elif self._timer.active():  # else the first renewal failed at once, and who was told of it stops us
