@@ -51,7 +51,11 @@ def backup_key(secret: bytes, salt: bytes) -> bytes:
 
 
 def seal_block(head: BackupHead, key: bytes, number: int, data: bytes) -> bytes:
-    """:param number: counts the blocks from 0."""
+    """
+    Compress and encrypt one block of a backup.
+
+    :param number: counts the blocks from 0.
+    """
     assert len(data) <= BLOCK
     sealed = AESGCM(key).encrypt(number.to_bytes(12), zlib.compress(data, 1), head.encode())
     return len(sealed).to_bytes(4) + sealed

@@ -46,7 +46,11 @@ class Durations:
 
 
 class RequestCounters:
-    """:param seconds: a monotonic clock."""
+    """
+    Counts a server's requests, their durations and their errors.
+
+    :param seconds: a monotonic clock.
+    """
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds

@@ -27,7 +27,7 @@ class Advice(enum.Enum):
 
 
 class DFSError(Exception):
-    """The root.  Only its subclasses travel; each has a code of its own."""
+    """The base class of all dfs errors.  Only subclasses are sent to peers, each with its own code."""
 
     code: ClassVar[int] = 0
     advice: ClassVar[Advice] = Advice.FAIL

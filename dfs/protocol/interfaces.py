@@ -91,7 +91,7 @@ class IIncomingStream(Interface):
         """Stop reading from the transport (idempotent).  At most one receive buffer more arrives."""
 
     def resume() -> None:
-        """Go on (idempotent)."""
+        """Resume a paused stream.  Idempotent."""
 
     def refuse(error: DFSError) -> None:
         """Tell the sender to stop, with the reason; the sink gets no more calls.  Blocks on their way are dropped."""
@@ -129,7 +129,7 @@ class IOutgoingStream(Interface):
         stopProducing when the stream failed or the connection is gone."""
 
     def unregister_producer() -> None:
-        """Idempotent."""
+        """Remove the stream's producer.  Idempotent."""
 
 
 class IPut(IOutgoingStream):
@@ -186,7 +186,7 @@ class IService(Interface):
     named.  An exception that is no DFSError is logged and reaches the peer as InternalError without details."""
 
     def connected(connection: IConnection) -> None:
-        """Hello succeeded."""
+        """Called when a connection has completed Hello."""
 
     def disconnected(connection: IConnection) -> None:
         """It ended."""

@@ -19,7 +19,8 @@ from dfs.runtime.timeout import when
 
 
 class Applier:
-    """See the module.  Used on the reactor thread.
+    """
+    Applies committed entries to the state machine, on its lane.  Used on the reactor thread.
 
     :param applied: called with each batch and the answers of its commands, in order.
     :param failed: called with the Failure of the state machine.

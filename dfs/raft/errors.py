@@ -9,7 +9,7 @@ from __future__ import annotations
 
 
 class RaftError(Exception):
-    """The root."""
+    """The base class of Raft's errors."""
 
 
 class NotLeader(RaftError):

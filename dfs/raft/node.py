@@ -136,8 +136,11 @@ class RaftNode:
 
     @property
     def reach(self) -> tuple[int, int]:
-        """Two entries.  A backup that ends at or before the first cannot be replayed.  One that ends at or before the
-        second keeps the log longer than is wanted.  Both are 0 where the log is not kept for backups."""
+        """
+        Two log indexes that tell how far back the log serves backups.  A backup that ends at or before the first cannot
+        be replayed.  One that ends at or before the second keeps the log longer than is wanted.  Both are 0 where the
+        log is not kept for backups.
+        """
         return (0, 0) if self._running is None else self._running.compactor.reach
 
     def allow_backlog(self, length: Callable[[], int]) -> None:

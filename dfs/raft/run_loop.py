@@ -57,7 +57,8 @@ HANG = 60.0
 
 
 class RunLoop:
-    """See the module.
+    """
+    Drives the Raft core, and carries out its effects.
 
     :param opened: what was found on disk.
     :param ended: called once with the Failure that ended it.

@@ -122,7 +122,7 @@ class SnapshotReceiver:
         )
 
     def overtaken(self) -> None:
-        """More was committed: throw away what came of a snapshot that would bring nothing any more."""
+        """Discard a partly received snapshot that newly committed entries have made unnecessary."""
         reception = self._reception
         if reception is not None and not reception.complete and not self._core.wants_snapshot(reception.mark):
             self._abandon(reception)

@@ -57,7 +57,7 @@ class SenderCore(Protocol):
 
 @define
 class _Rest:
-    """``until``: a tick; ``timeouts``: how long it is; ``reason``: what went wrong."""
+    """The back-off after a failed transfer.  It lasts ``timeouts`` election time-outs, until the tick ``until``."""
 
     until: int
     timeouts: int

@@ -46,7 +46,9 @@ class OpenedMember:
     installed: Configuration | None = None
 
     def core(self, config: NodeConfig, runtime: Runtime) -> RaftCore:
-        """The core as it begins.  Raises StorageCorrupt where what is on disk contradicts itself."""
+        """
+        Build the Raft core from the stored state.  Raises StorageCorrupt where what is on disk contradicts itself.
+        """
         try:
             return RaftCore(
                 config.core_config(),

@@ -37,8 +37,9 @@ def epoch_of(term: int) -> int:
 
 
 def next_epoch(known: int, wall_time: float, chance: float) -> int:
-    """Two survivors that know nothing of each other get different epochs, and the later one gets the higher.  Where
-    the clock is plainly wrong, chance keeps them apart.
+    """
+    Choose the epoch of a recovery.  Two survivors that know nothing of each other get different epochs, and the later
+    one gets the higher.  Where the clock is plainly wrong, chance keeps them apart.
 
     :param chance: from 0 to 1.
     """

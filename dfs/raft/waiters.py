@@ -142,7 +142,7 @@ class Reads:
         return answer
 
     def confirmed(self, read: ReadState, applied: int) -> None:
-        """A quorum confirmed it; it waits until ``read.index`` is applied."""
+        """Hold a read that a quorum has confirmed until ``read.index`` is applied."""
         answer = self._asked.pop(read.id, None)
         if answer is not None:
             heappush(self._confirmed, (read.index, read.id, self._now + self._patience, answer))
@@ -170,7 +170,7 @@ class Reads:
                 answer.errback(NotLeader(leader))
 
     def lost(self, number: int, leader: str | None) -> None:
-        """Leadership went away before it was confirmed."""
+        """Fail a read with NotLeader, because the leadership changed before it was confirmed."""
         answer = self._asked.pop(number, None)
         if answer is not None:
             answer.errback(NotLeader(leader))
@@ -302,7 +302,7 @@ class Transfers:
         return waiter.answer
 
     def look(self, ticks: int = 0) -> None:
-        """Something changed, or time went by."""
+        """Advance the waiters by ``ticks``, and answer those whose outcome is known."""
         for waiter in list(self._waiting):
             waiter.ticks += ticks
             outcome = self._outcome(waiter)
@@ -326,7 +326,7 @@ class Transfers:
         return None
 
     def stop(self) -> None:
-        """The node stops."""
+        """Fail all waiters, because the node is stopping."""
         waiting, self._waiting = self._waiting, []
         for waiter in waiting:
             waiter.answer.errback(Stopped("the node is stopping"))

@@ -43,7 +43,7 @@ class _Dial:
         self.result: Deferred[IConnection] = Deferred(lambda _: self._fail(Cancelled("the caller gave up")))
 
     def start(self) -> None:
-        """Begin.  Raises SettingError for what is no address."""
+        """Begin to connect.  Raises SettingError for what is no address."""
         address = parse_address(self._address)
         if address.is_ip:
             self._connect((), address)
@@ -75,7 +75,7 @@ class _Dial:
             self.result.callback(self._connection)
 
     def ended(self, reason: DFSError) -> None:
-        """The connection ended; after Hello that is nobody's business here."""
+        """Fail the attempt because the connection ended.  After Hello this has no effect."""
         self._fail(reason)
 
     def _not_connected(self, failure: Failure) -> None:

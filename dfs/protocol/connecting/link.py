@@ -30,7 +30,7 @@ _REFUSALS = (Forbidden, WrongCluster, VersionMismatch)
 
 
 def _ignore(argument: Any) -> None:
-    """Nobody is told."""
+    """A callback that does nothing."""
 
 
 class Link(Service):

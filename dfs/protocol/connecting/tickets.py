@@ -23,7 +23,11 @@ USE_UNTIL = TICKET_LIFETIME - 60
 
 
 class TicketPool(BulkPool):
-    """:param patience: seconds that metadata has to give a ticket."""
+    """
+    A pool of bulk connections that authenticate with a ticket.
+
+    :param patience: seconds that metadata has to give a ticket.
+    """
 
     def __init__(self, runtime: Runtime, identity: Identity, caller: LeaderCaller, patience: float) -> None:
         super().__init__(runtime, identity, cluster_time=caller.cluster_time_ms)
@@ -72,7 +76,10 @@ class TicketPool(BulkPool):
         asking.addBoth(self._answered)  # type: ignore[unused-awaitable]
 
     def _answered(self, answer: object) -> None:
-        """A failure that nobody waits for comes again when the present ticket is over."""
+        """
+        Store a new ticket, and wake the waiters.  A failure that nobody waits for comes again when the present ticket
+        is over.
+        """
         self._asking -= 1
         if isinstance(answer, Ticket):
             self._ticket = Credential(answer.claim, answer.secret, optional=not answer.protected)

@@ -25,7 +25,7 @@ SMALL = 64 << 10
 
 
 def is_free(buffer: bytearray) -> bool:
-    """Whether no view of it is left.  Its bytes stay as they are where one is."""
+    """Whether no memoryview of the buffer is left.  The test does not change its bytes."""
     try:
         last = buffer.pop()
     except BufferError:
@@ -66,7 +66,7 @@ class Buffers:
         return memoryview(buffer)[:length]
 
     def give_back(self) -> None:
-        """Let go of those that nobody uses."""
+        """Release the buffers that are not in use."""
         self._kept = deque(buffer for buffer in self._kept if not is_free(buffer))
 
 

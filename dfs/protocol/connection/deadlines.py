@@ -12,7 +12,11 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 
 class Deadlines:
-    """:param expired: called with the request id and the seconds that it had, once, at its deadline."""
+    """
+    The deadlines of a connection's requests, on a single timer.
+
+    :param expired: called with the request id and the seconds that it had, once, at its deadline.
+    """
 
     def __init__(self, reactor: IReactorTime, expired: Callable[[int, float], None]) -> None:
         self._reactor = reactor

@@ -95,7 +95,10 @@ class Hello:
 
 @record
 class Terms:
-    """``loopback``: both ends of the connection as the sender sees them, if it would leave it unsealed."""
+    """
+    The feature level and the security that a peer offers in Hello.  ``loopback``: both ends of the connection as the
+    sender sees them, if it would leave it unsealed.
+    """
 
     level: U8 = 0
     loopback: Annotated[str, Text(255)] = ""
@@ -128,7 +131,7 @@ class Established:
 
 
 class State(enum.Enum):
-    """What is awaited."""
+    """The handshake message that is expected next."""
 
     HELLO = "hello"
     WELCOME = "welcome"

@@ -20,7 +20,10 @@ _PING = encode_frame(FrameType.PING, 0, 0)
 
 
 class KeepAlive:
-    """:param busy: whether a request or stream is in progress; :param give_up: ends the connection at once.
+    """
+    Pings the peer, and ends a connection that is silent or idle.
+
+    :param busy: whether a request or stream is in progress; :param give_up: ends the connection at once.
 
     :ivar frame_since: when a frame last became whole; the connection says so.
     """
@@ -39,12 +42,14 @@ class KeepAlive:
         self._timer: Any = None
 
     def start(self, closes_idle: bool) -> None:
-        """Hello is finished.  ``closes_idle``: close the connection when it is not used for long."""
+        """
+        Start the timer, once Hello is finished.  ``closes_idle``: close the connection when it is not used for long.
+        """
         self._closes_idle = closes_idle
         self._timer = self._port.reactor.callLater(PING_INTERVAL, self._tick)
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Cancel the timer.  Idempotent."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 

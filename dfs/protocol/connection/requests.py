@@ -172,7 +172,7 @@ class Asked:
             waiting.deferred.errback(error)
 
     def end(self, error: DFSError) -> None:
-        """The connection ended."""
+        """Fail all outstanding requests, because the connection has ended."""
         self._deadlines.stop()
         for request_id in list(self._waiting):
             self.failed(request_id, error)
@@ -269,7 +269,7 @@ class Served:
                 serving.deferred.cancel()
 
     def end(self) -> None:
-        """The connection ended."""
+        """Cancel all requests being served, because the connection has ended."""
         self._deadlines.stop()
         for request_id in list(self._serving):
             self.cancel(request_id)

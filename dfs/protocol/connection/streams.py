@@ -335,7 +335,7 @@ class StreamSlot:
             self._outgoing = None
 
     def end(self, error: DFSError) -> None:
-        """The connection ended."""
+        """Fail the open stream, because the connection has ended."""
         if self._incoming is not None:
             self._incoming.fail(error)
         if self._outgoing is not None:

@@ -184,7 +184,7 @@ class Port:
         self._corked = True
 
     def uncork(self) -> None:
-        """Idempotent."""
+        """Send the frames that were held back.  Idempotent."""
         if self._corked:
             self._corked = False
             self._flush()
@@ -317,7 +317,10 @@ class Watch:
             self._timer = self._reactor.callLater(self._timeout / 4, self._look)
 
     def stop(self) -> None:
-        """Idempotent.  It lets go of its owner, whose blocks would otherwise wait for the garbage collector."""
+        """
+        Cancel the timer.  Idempotent.  It lets go of its owner, whose blocks would otherwise wait for the garbage
+        collector.
+        """
         if self._timer.active():
             self._timer.cancel()
         self._mark = self._expired = lambda: None

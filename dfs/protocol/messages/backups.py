@@ -38,7 +38,7 @@ class TablesMoment:
 
 @record
 class TablesOpened:
-    """``key`` encrypts the backup.  It follows from the cluster's key and ``salt``."""
+    """The answer to OpenTables.  ``key`` encrypts the backup.  It follows from the cluster's key and ``salt``."""
 
     moment: TablesMoment
     state_hash: Bytes32

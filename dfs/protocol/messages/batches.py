@@ -98,7 +98,10 @@ class AbortReserved:
 
 @record
 class ReservedAborted:
-    """``in_time``: no file had the id, and none will.  Otherwise CommitFiles tells what became of it."""
+    """
+    The answer to AbortReserved.  ``in_time``: no file had the id, and none will.  Otherwise CommitFiles tells what
+    became of it.
+    """
 
     in_time: bool
 
@@ -158,7 +161,7 @@ class CommitFiles:
 
 @record
 class CommitRefusal:
-    """``refusal`` is None where the file was committed."""
+    """The outcome for one file of a CommitFiles.  ``refusal`` is None where the file was committed."""
 
     refusal: Refusal | None
 
@@ -202,7 +205,10 @@ class OpenFiles:
 
 @record
 class OpenedFile:
-    """``info`` is None where there is no such file; ``chunk`` where the file has none, or more than one."""
+    """
+    The result for one file of an OpenFiles.  ``info`` is None where there is no such file; ``chunk`` where the file has
+    none, or more than one.
+    """
 
     info: FileInfo | None
     chunk: ChunkInfo | None

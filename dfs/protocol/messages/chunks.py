@@ -49,7 +49,7 @@ class Register:
 
 @record
 class Registered:
-    """``inventory`` asks for a full inventory now."""
+    """The answer to Register.  ``inventory`` asks for a full inventory now."""
 
     node: NodeNumber
     heartbeat_ms: U32
@@ -247,7 +247,10 @@ class Inventory:
 
 @record
 class InventoryTaken:
-    """``unknown`` counts replicas of the page that metadata has no record of (kept, never deleted)."""
+    """
+    The answer to a page of an inventory.  ``unknown`` counts replicas of the page that metadata has no record of (kept,
+    never deleted).
+    """
 
     unknown: U32
     missing: U32
@@ -359,7 +362,7 @@ class ChunkWritten:
 
 @record
 class GetChunk:
-    """``length`` bytes from ``offset``; the stream covers whole 64 KiB pieces around them."""
+    """Read ``length`` bytes of a chunk from ``offset``.  The stream covers whole 64 KiB pieces around them."""
 
     file_id: FileId
     index: U32

@@ -360,7 +360,7 @@ class ListChunks:
 
 @record
 class ChunkPage:
-    """``next_index`` is where the next page begins, None at the end."""
+    """A page of a file's chunks.  ``next_index`` is where the next page begins, None at the end."""
 
     chunks: Annotated[tuple[ChunkInfo, ...], AtMost(MAX_PAGE)]
     next_index: U32 | None
@@ -383,7 +383,10 @@ class ListFiles:
 
 @record
 class FilePage:
-    """``token`` is b"" at the end.  ``folders`` end with the delimiter; they and the files count as one list."""
+    """
+    A page of a listing.  ``token`` is b"" at the end.  ``folders`` end with the delimiter; they and the files count as
+    one list.
+    """
 
     files: Annotated[tuple[FileInfo, ...], AtMost(MAX_PAGE)]
     token: Token
@@ -392,8 +395,10 @@ class FilePage:
 
 @record
 class SetProperties:
-    """Change what is said of a file; its bytes and its id stay.  Refused where the name has another file than
-    ``version``, 0 for any, or that file has other properties than ``former``, None for any."""
+    """
+    Change a file's properties.  Its bytes and its id stay.  Refused where the name has another file than ``version``, 0
+    for any, or that file has other properties than ``former``, None for any.
+    """
 
     operation: Operation
     name: Name
@@ -490,8 +495,10 @@ class ListTrash:
 
 @record
 class TrashedFile:
-    """``ends_ms``: cluster time at which it is purged.  It lost its name at the stamp ``until``, at the wall time
-    ``until_ms``."""
+    """
+    A file in the trash.  ``ends_ms``: cluster time at which it is purged.  It lost its name at the stamp ``until``, at
+    the wall time ``until_ms``.
+    """
 
     info: FileInfo
     ends_ms: U64
@@ -501,7 +508,7 @@ class TrashedFile:
 
 @record
 class TrashPage:
-    """``token`` is b"" at the end."""
+    """A page of the trash.  ``token`` is b"" at the end."""
 
     files: Annotated[tuple[TrashedFile, ...], AtMost(MAX_PAGE)]
     token: Token
@@ -586,7 +593,7 @@ class SurveyedNode:
 
 @record
 class SurveyPage:
-    """``next`` is b"" at the end."""
+    """A page of a survey.  ``next`` is b"" at the end."""
 
     files: Annotated[tuple[SurveyedFile, ...], AtMost(MAX_PAGE)]
     nodes: Annotated[tuple[SurveyedNode, ...], AtMost(MAX_CHUNK_SERVERS)]

@@ -212,7 +212,7 @@ class Usage:
 
 @record
 class UsagePage:
-    """``token`` is b"" at the end."""
+    """A page of the usage of top folders.  ``token`` is b"" at the end."""
 
     folders: Annotated[tuple[Usage, ...], AtMost(MAX_PAGE)]
     token: Token

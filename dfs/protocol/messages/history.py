@@ -151,7 +151,7 @@ class ListSnapshots:
 
 @record
 class Snapshots:
-    """Oldest first."""
+    """The snapshots of a top folder, oldest first."""
 
     snapshots: Annotated[tuple[Snapshot, ...], AtMost(MAX_SNAPSHOTS)]
 

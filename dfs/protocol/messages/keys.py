@@ -50,7 +50,10 @@ class GetTicket:
 
 @frozen
 class Ticket:
-    """``protected``: so all chunk servers know tickets, and one that seems not to is an impostor."""
+    """
+    A client's credential for chunk servers.  In a ``protected`` cluster all of them know tickets, so one that seems not
+    to is an impostor.
+    """
 
     claim: Claim
     protected: bool
@@ -97,7 +100,7 @@ class SpreadRing:
 
 @record
 class RingHolder:
-    """``version`` of the node's ring, None where the node does not answer."""
+    """A node and the version of its key ring, which is None if it does not answer."""
 
     name: NodeName
     version: U64 | None
@@ -105,8 +108,10 @@ class RingHolder:
 
 @record
 class RingHolders:
-    """``outdated``: the nodes of a release without rings.
-    ``resealed``: no user's key is sealed with another cluster key than the current one."""
+    """
+    Which version of the key ring each node holds.  ``outdated``: the nodes of a release without rings.  ``resealed``:
+    no user's key is sealed with another cluster key than the current one.
+    """
 
     holders: Annotated[tuple[RingHolder, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]
     outdated: Annotated[tuple[NodeName, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]

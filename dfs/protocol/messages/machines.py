@@ -40,7 +40,7 @@ class Joined:
 
 @record
 class GetAuthority:
-    """Any member answers."""
+    """Ask for the cluster's certificate authority.  Any member answers."""
 
 
 @record

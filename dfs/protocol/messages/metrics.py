@@ -82,7 +82,7 @@ class GatewayInfo:
 
 @record
 class GetMetrics:
-    """Any metadata server answers for itself."""
+    """Ask for a server's counters.  Any metadata server answers for itself."""
 
 
 @record
@@ -113,8 +113,10 @@ class CopyRoute:
 
 @record
 class Overview:
-    """``replicas`` of the ``chunks`` are recorded on nodes that are not dead.  ``dead_in_ms``: until the first suspect
-    node counts as dead.  ``keep_ms``: how long deleted files can be restored."""
+    """
+    The answer to GetOverview.  ``replicas`` of the ``chunks`` are recorded on nodes that are not dead.  ``dead_in_ms``:
+    until the first suspect node counts as dead.  ``keep_ms``: how long deleted files can be restored.
+    """
 
     chunks: U64
     replicas: U64

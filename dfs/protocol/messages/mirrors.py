@@ -136,7 +136,10 @@ class ListMirrors:
 
 @record
 class MirrorLag:
-    """``lag_ms`` is the age of the oldest change that the target may lack, or None if it lacks none."""
+    """
+    A mirror and its lag.  ``lag_ms`` is the age of the oldest change that the target may lack, or None if it lacks
+    none.
+    """
 
     mirror: Mirror
     lag_ms: U64 | None

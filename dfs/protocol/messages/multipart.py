@@ -31,7 +31,7 @@ class BeginMultipart:
 
 @record
 class MultipartUpload:
-    """``file`` is what it became, once it is completed.  ``created_ms`` is wall time."""
+    """A multipart upload.  ``file`` is what it became, once it is completed.  ``created_ms`` is wall time."""
 
     name: Name
     upload_id: U64
@@ -149,7 +149,10 @@ class LocatePart:
 
 @record
 class PartRange:
-    """``count`` is 0 for a file that is not just the parts of one upload.  A place that it lacks has no bytes."""
+    """
+    The byte range of a part, and the number of parts.  ``count`` is 0 for a file that is not just the parts of one
+    upload.  A place that it lacks has no bytes.
+    """
 
     offset: U64
     length: U64

@@ -51,7 +51,7 @@ class NodeInfo:
 
 @record
 class NodePage:
-    """``after`` is where the next page begins, None at the end."""
+    """A page of chunk servers.  ``after`` is where the next page begins, None at the end."""
 
     nodes: Annotated[tuple[NodeInfo, ...], AtMost(MAX_PAGE)]
     after: U32 | None
@@ -99,8 +99,10 @@ class RebalanceAction(enum.IntEnum):
 
 @record
 class Rebalance:
-    """``threshold``: in per mille of a node's space, how far from the mean it may be filled.  With ``dry_run`` START
-    plans and changes nothing."""
+    """
+    Start, pause or stop rebalancing.  ``threshold``: in per mille of a node's space, how far from the mean it may be
+    filled.  With ``dry_run`` START plans and changes nothing.
+    """
 
     action: RebalanceAction
     threshold: U16
@@ -155,8 +157,10 @@ class EventKind(enum.IntEnum):
 
 @record
 class Event:
-    """``sequence`` counts events from 1; ``at_ms`` is cluster time, ``index`` the log entry.  ``count`` and ``bytes``
-    sum up what one event stands for; ``node`` is a name, "" for none."""
+    """
+    An entry of the cluster's event log.  ``sequence`` counts events from 1; ``at_ms`` is cluster time, ``index`` the
+    log entry.  ``count`` and ``bytes`` sum up what one event stands for; ``node`` is a name, "" for none.
+    """
 
     sequence: U64
     index: U64
@@ -178,7 +182,7 @@ class ListEvents:
 
 @record
 class EventPage:
-    """``oldest`` is the first one that is still kept."""
+    """A page of events.  ``oldest`` is the first one that is still kept."""
 
     events: Annotated[tuple[Event, ...], AtMost(MAX_PAGE)]
     oldest: U64
@@ -186,7 +190,7 @@ class EventPage:
 
 @record
 class GetRedundancy:
-    """What lacks copies, and how healing goes; the leader knows."""
+    """Ask the leader what is under-replicated, and how repair is going."""
 
 
 @record

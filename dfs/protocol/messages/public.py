@@ -67,7 +67,7 @@ class ListPublic:
 
 @record
 class PublicPage:
-    """``next`` is the start of the next page, "" at the end."""
+    """A page of the rules of public access.  ``next`` is the start of the next page, "" at the end."""
 
     rules: Annotated[tuple[Rule, ...], AtMost(PUBLIC_PAGE * (_MAX_RULES + 1))]
     next: Name

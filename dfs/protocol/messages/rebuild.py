@@ -27,7 +27,10 @@ class ListReplicas:
 
 @record
 class DescribedReplica:
-    """``description`` is None where the replica does not name its file (footer version 1)."""
+    """
+    A replica, and what its footer says of its file.  ``description`` is None where the replica does not name its file
+    (footer version 1).
+    """
 
     held: HeldReplica
     description: Description | None
@@ -56,8 +59,11 @@ class AdoptCluster:
 
 @record
 class BeginRebuild:
-    """``file_id`` and ``generation`` are the highest that chunk servers hold.  Only an empty namespace begins a rebuild
-    once, and from then on every id that it issues is far above both."""
+    """
+    Begin to rebuild the metadata from the chunk servers.  ``file_id`` and ``generation`` are the highest that chunk
+    servers hold.  Only an empty namespace begins a rebuild once, and from then on every id that it issues is far above
+    both.
+    """
 
     file_id: FileId
     generation: Generation
@@ -101,6 +107,8 @@ class RecoverFile:
 
 @record
 class Recovered:
-    """``new``: whether the part told anything that was not recorded before."""
+    """
+    The answer to a part of a recovered file.  ``new``: whether the part told anything that was not recorded before.
+    """
 
     new: bool

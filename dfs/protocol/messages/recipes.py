@@ -36,8 +36,11 @@ class RecipeRow:
 
 @record
 class Recipe:
-    """``file`` shows ``count`` rows of the list ``extents``.  ``rows`` are some from ``first_row`` on; other recipes of
-    that list have the others.  ``parts``: of the multipart upload that made the list."""
+    """
+    The stored description from which a composed file can be rebuilt.  ``file`` shows ``count`` rows of the list
+    ``extents``.  ``rows`` are some from ``first_row`` on; other recipes of that list have the others.  ``parts``: of
+    the multipart upload that made the list.
+    """
 
     file: FileInfo
     extents: U64

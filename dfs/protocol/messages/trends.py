@@ -42,7 +42,10 @@ class GetTrends:
 
 @record
 class Trends:
-    """Oldest first.  ``space`` is stored in the tables.  ``traffic`` is only in the leader's memory."""
+    """
+    Samples of used space and of traffic, oldest first.  ``space`` is stored in the tables.  ``traffic`` is only in the
+    leader's memory.
+    """
 
     space: Annotated[tuple[SpaceSample, ...], AtMost(SPACE_HOURS)]
     traffic: Annotated[tuple[TrafficSample, ...], AtMost(TRAFFIC_MINUTES)]

@@ -312,7 +312,10 @@ class GetChosenSigningKey:
 
 @record
 class SigningKey:
-    """``number`` is that of the user's key, in the answer to GetChosenSigningKey."""
+    """
+    A key derived from a user's secret, for a gateway.  ``number`` is that of the user's key, in the answer to
+    GetChosenSigningKey.
+    """
 
     key: Bytes32
     number: Annotated[U64, Since(5)] = 0
@@ -340,7 +343,7 @@ class GetBodyKey:
 
 @record
 class SignatureChecked:
-    """``number`` is that of the user's key."""
+    """The answer to CheckSignature.  ``number`` is that of the user's key."""
 
     number: U64
     matches: bool

@@ -141,7 +141,10 @@ class Proofs:
 
 
 def proofs(cluster_key: bytes, nonces: bytes, hello: bytes, welcome: bytes) -> Proofs:
-    """``nonces`` are the dialer's and the listener's, joined; ``hello`` and ``welcome`` the bodies of both frames."""
+    """
+    The MACs by which both sides prove the cluster key.  ``nonces`` are the dialer's and the listener's, joined;
+    ``hello`` and ``welcome`` the bodies of both frames.
+    """
     said = hashlib.sha256(len(hello).to_bytes(4, "big") + hello + welcome).digest()
     dialer, listener = _hkdf(cluster_key, nonces, b"dfs hello 1" + said, 2)
     return Proofs(_mac(dialer, b"dialer"), _mac(listener, b"listener"))

@@ -38,8 +38,10 @@ _LINE = re.compile(r"login1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
 
 @frozen
 class Login:
-    """``meta``: the addresses of the cluster's metadata servers, where they are known.  Only a temporary key has a
-    ``token``."""
+    """
+    A user's key for one cluster.  ``meta``: the addresses of the cluster's metadata servers, where they are known.
+    Only a temporary key has a ``token``.
+    """
 
     cluster: bytes
     user: str

@@ -118,7 +118,7 @@ class HandshakeState:
         return public + ciphertext
 
     def read_message(self, message: bytes) -> bytes:
-        """The payload.  Raises NotAuthentic."""
+        """Process the peer's handshake message, and return its payload.  Raises NotAuthentic."""
         self._remote, ciphertext = message[:DH_LENGTH], message[DH_LENGTH:]
         self._mix_ephemeral(self._remote, is_second=self._initiator)
         payload = CipherState(self._key).decrypt(ciphertext, self.hash)

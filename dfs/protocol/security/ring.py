@@ -37,7 +37,7 @@ class ClusterKey:
 
 @frozen
 class Ring:
-    """``keys`` are in the order of their numbers."""
+    """The cluster's key ring.  ``keys`` are in the order of their numbers."""
 
     cluster: Bytes16
     steps: U32

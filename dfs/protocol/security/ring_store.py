@@ -49,7 +49,10 @@ def _cipher(key: bytes, salt: bytes) -> CipherState:
 
 
 class RingStore:
-    """:param cluster_key: what the key file holds.
+    """
+    Keeps a server's key ring on disk.
+
+    :param cluster_key: what the key file holds.
 
     :ivar changed: is told the numbers of the keys after a newer ring was taken.
     """

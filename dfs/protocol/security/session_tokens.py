@@ -38,7 +38,10 @@ class Reach(enum.IntEnum):
 
 @record
 class TemporaryKey:
-    """``expires_ms`` is wall time.  The ``policy`` narrows the rights of the user or person."""
+    """
+    The content of a session token.  ``expires_ms`` is wall time.  The ``policy`` narrows the rights of the user or
+    person.
+    """
 
     number: U64
     parent: U64

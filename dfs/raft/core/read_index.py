@@ -64,7 +64,7 @@ def tick_forwarded(s: State) -> None:
 
 
 def asked(s: State, sender: str, request: ReadRequest) -> None:
-    """A follower asks: it waits like the leader's own reads, its newest request in place of an older one."""
+    """Queue a follower's read request with the leader's own reads, replacing that follower's older one."""
     if s.role is not Role.LEADER or sender not in s.progress:
         return
     others = [one for one in s.waiting_reads if isinstance(one, int) or one.member != sender]
@@ -72,7 +72,7 @@ def asked(s: State, sender: str, request: ReadRequest) -> None:
 
 
 def answered(s: State, sender: str, reply: ReadReply) -> None:
-    """The leader's answer: it counts for the very request that is out."""
+    """Confirm the forwarded reads, if the leader's reply matches the outstanding request."""
     if s.role is not Role.FOLLOWER or sender != s.leader or s.forward_out is None:
         return
     if (reply.epoch, reply.number) == (s.epoch, s.forward_out[0]):

@@ -51,7 +51,10 @@ def encode_identity(identity: Identity) -> bytes:
 
 
 def decode_identity(payload: bytes) -> Identity:
-    """The reverse; the checksum was verified.  Raises StorageCorrupt for a version that is not known here."""
+    """
+    Decode an identity record whose checksum has been verified.  Raises StorageCorrupt for a version that is not known
+    here.
+    """
     version, cluster_id, incarnation, length = _HEAD.unpack_from(payload)
     if version != VERSION:
         raise StorageCorrupt(f"the identity record has version {version}: it was written by a newer program.")

@@ -130,7 +130,7 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
 
 
 def _clean(disk: IDisk, folder: str, first_segment: int) -> list[int]:
-    """Remove segments that a compaction had already given up; the sequences that count."""
+    """Remove segments that a compaction has already dropped.  Returns the sequence numbers of the rest."""
     found = segment_sequences(disk, folder)
     old = [sequence for sequence in found if sequence < first_segment]
     for sequence in old:
