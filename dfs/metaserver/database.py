@@ -199,7 +199,7 @@ class Cached(Generic[Result]):
 
 
 def not_leader(leader: str | None, addresses: Mapping[str, str]) -> NotLeader:
-    """``leader`` is a member's name; the hint that travels is its address."""
+    """A NotLeader error that carries the address of the member ``leader``, if it is known."""
     if leader is None or leader not in addresses:
         return NotLeader("this metadata server is not the leader, and no leader is known at the moment")
     return NotLeader(f"this metadata server is not the leader; {leader} is", leader=addresses[leader])

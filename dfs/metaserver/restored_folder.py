@@ -150,7 +150,7 @@ class _Tables:
         self.state = Transaction(self._overlay, head)
 
     def keys(self, table: Table[Any]) -> Iterator[tuple[Any, ...]]:
-        """``state`` is another one after each page."""
+        """Yield all keys of a table.  Changes are written after each page, which replaces ``state``."""
         start = table.letter
         while pairs := self._store.scan(start, prefix_end(table.letter), PAGE):
             yield from (table.parse(key) for key, _ in pairs)
@@ -175,7 +175,7 @@ def _unknown(former: RebuildRecord | None) -> tuple[int, int]:
 
 
 def _keep_copies(tables: _Tables, copies: Mapping[int, int]) -> None:
-    """The healer would remove those that were added since as surplus."""
+    """Raise each file's replication to the copies found, or repair would trim those added since the backup."""
     for (file_id,) in tables.keys(schema.FILES):
         if (file := tables.state.file(file_id)) is not None and file.replication < copies.get(file_id, 0):
             tables.state.put_file(file_id, evolve(file, replication=copies[file_id]))

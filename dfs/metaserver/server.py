@@ -176,7 +176,7 @@ class MetaServer(Service):
         self.ready.callback(None)
 
     def _founding_learnt(self, founding: bytes) -> None:
-        """Our Hellos name it from here on."""
+        """State this founding id in every Hello from now on."""
         if self._factory is not None and not self._factory.identity.founding:
             self._factory.identity = identity = evolve(self._factory.identity, founding=founding)
             self._transport.introduce(identity)

@@ -23,8 +23,10 @@ from dfs.runtime.interfaces import Runtime
 
 @frozen
 class Services:
-    """See the classes.  ``members`` are the metadata members, ``peers`` the connections to them; ``roster`` has the
-    chunk servers."""
+    """
+    The shared parts of a metadata server.  ``members`` are the metadata members, ``peers`` the connections to them;
+    ``roster`` has the chunk servers.
+    """
 
     config: MetaConfig
     runtime: Runtime
@@ -46,7 +48,7 @@ class Services:
         return TimeLimit(self.config.page_time, self.runtime.reactor.seconds)
 
     def seconds(self) -> float:
-        """Monotonic."""
+        """The monotonic time in seconds."""
         now: float = self.runtime.reactor.seconds()
         return now
 

@@ -66,7 +66,7 @@ ADVICE: tuple[tuple[type[BaseException], str], ...] = (
 
 
 def is_foreseen(failure: Failure) -> bool:
-    """Whether the sentence says it all; else the traceback belongs in the log."""
+    """Whether a failure is of an expected kind, which needs no traceback in the log."""
     return any(isinstance(failure.value, cls) for cls, _ in ADVICE)
 
 

@@ -70,7 +70,7 @@ def for_listing(user: User, request: object) -> User:
 
 
 def _choices(request: Any, right: Right, name: str) -> Iterator[int]:
-    """Sums of actions.  The user needs one action of each."""
+    """Yield the sets of actions that a request requires, as bit masks.  The user needs one action of each."""
     kind, is_marker = type(request), name == top_folder(name)
     if kind in _ONE_OF:
         yield _ONE_OF[kind]

@@ -43,7 +43,10 @@ Line = dict[str, Any]
 
 
 class AuditLog:
-    """:param size: bytes of both files together; with 0 nothing is written.
+    """
+    Writes the audit log, which rotates between two files.
+
+    :param size: bytes of both files together; with 0 nothing is written.
     :param disk_rests: lines that can wait do so until another line is written, or :meth:`flush` is called.
     """
 

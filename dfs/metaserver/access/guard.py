@@ -43,8 +43,10 @@ Handler = Callable[[Any, User], Awaitable[object]]
 
 @frozen
 class Caller:
-    """``key`` is None for a guest; ``gateway`` is who asks in this caller's name.  A temporary key has a
-    ``token``."""
+    """
+    The sender of a request.  ``key`` is None for a guest; ``gateway`` is who asks in this caller's name.  A temporary
+    key has a ``token``.
+    """
 
     key: int | None
     gateway: Caller | None = None
@@ -52,7 +54,11 @@ class Caller:
 
 
 class Guard:
-    """:param leading: raises NotLeader or Unavailable unless this member leads."""
+    """
+    Authenticates clients, and checks the rights of each request.
+
+    :param leading: raises NotLeader or Unavailable unless this member leads.
+    """
 
     def __init__(self, services: Services, audit: AuditLog, leading: Callable[[], object]) -> None:
         self._services, self._audit, self._leading = services, audit, leading

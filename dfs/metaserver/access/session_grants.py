@@ -24,7 +24,11 @@ READ_VALID_MS = 600_000
 
 
 class SessionGrants:
-    """:param now_ms: cluster time."""
+    """
+    Adds grants for a client's session to the answers that it gets.
+
+    :param now_ms: cluster time.
+    """
 
     def __init__(self, services: Services, now_ms: Callable[[], int]) -> None:
         self._services, self._now_ms = services, now_ms

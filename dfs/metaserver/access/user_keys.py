@@ -71,7 +71,7 @@ class UserKeys:
         return self._seal(info, entropy(32), chosen.secret if chosen else b"")
 
     def resealed(self, key: KeyRecord) -> KeyRecord:
-        """Under the present cluster key; the very same object if it is so already."""
+        """The key sealed under the current cluster key.  The same object is returned if it already is."""
         if key.sealed_by >= self._ring.current:
             return key
         return self._seal(key.info, self.unseal(key), self.unseal_chosen(key))

@@ -71,7 +71,7 @@ class Retired:
 
 @frozen
 class Collected:
-    """``finished``: nothing of the file is left."""
+    """The result of a step of garbage collection.  ``finished``: nothing of the file is left."""
 
     finished: bool
 

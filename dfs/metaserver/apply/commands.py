@@ -56,7 +56,10 @@ class Striped:
 
 @frozen
 class CreateUpload:
-    """``placements[i]`` are the node numbers proposed for index i, primary first; () where none could be found."""
+    """
+    Begin an upload.  ``placements[i]`` are the node numbers proposed for index i, primary first; () where none could be
+    found.
+    """
 
     operation: Operation
     name: Name
@@ -106,7 +109,7 @@ class ReplaceChunk:
 
 @frozen
 class CommitFile(messages.CommitFile):
-    """The request, and when it came."""
+    """The CommitFile request, with the wall time of its arrival."""
 
     wall_ms: U64
     properties: Annotated[Properties | None, Since(4)] = None  # declared again, so that it stays the last argument
@@ -130,8 +133,10 @@ class LowerQuorum:
 
 @frozen
 class CreateUploads:
-    """``nodes`` are the node numbers proposed for the one chunk of each, primary first; () where none could be
-    found."""
+    """
+    Begin a batch of small uploads.  ``nodes`` are the node numbers proposed for the one chunk of each, primary first;
+    () where none could be found.
+    """
 
     operation: Operation
     chunk_size: U32
@@ -168,7 +173,10 @@ class ReserveRange:
 
 @frozen
 class CloseRange:
-    """``granted``: how many of its ids were given out; only the leader that reserved it knows that."""
+    """
+    Close a range of reserved ids.  ``granted``: how many of its ids were given out; only the leader that reserved it
+    knows that.
+    """
 
     first: U64
     granted: U16 | None
@@ -358,7 +366,7 @@ class BeginMaintenance:
 
 @frozen
 class EndMaintenance:
-    """``lapsed``: only if its time is over."""
+    """End a chunk server's maintenance.  ``lapsed``: only if its time is over."""
 
     node: U32
     lapsed: bool
@@ -558,7 +566,7 @@ class SetTrashTime:
 
 @frozen
 class PurgeTrash:
-    """``early``: a disk runs short, so those whose time is not over end too."""
+    """Purge files from the trash.  ``early``: a disk runs short, so those whose time is not over end too."""
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_COMMITS)]
     early: bool
@@ -566,7 +574,7 @@ class PurgeTrash:
 
 @frozen
 class ComposeFile(messages.ComposeFile):
-    """The request, and when it came."""
+    """The ComposeFile request, with the wall time of its arrival."""
 
     wall_ms: U64
     spec: Spec = None  # declared again, so that it stays the last argument
@@ -598,7 +606,7 @@ class CopyFiles:
 
 @frozen
 class SetExpiry(messages.SetExpiry):
-    """The request, and when it came."""
+    """The SetExpiry request, with the wall time of its arrival."""
 
     wall_ms: U64
 
@@ -668,7 +676,7 @@ class TendHistory:
 
 @frozen
 class BeginMultipart(messages.BeginMultipart):
-    """The request, and when it came."""
+    """The BeginMultipart request, with the wall time of its arrival."""
 
     wall_ms: U64
     spec: Spec = None  # declared again, so that it stays the last argument
@@ -676,14 +684,14 @@ class BeginMultipart(messages.BeginMultipart):
 
 @frozen
 class CopyPart(messages.CopyPart):
-    """The request, and when it came."""
+    """The CopyPart request, with the wall time of its arrival."""
 
     wall_ms: U64
 
 
 @frozen
 class CompleteMultipart(messages.CompleteMultipart):
-    """The request, and when it came."""
+    """The CompleteMultipart request, with the wall time of its arrival."""
 
     wall_ms: U64
 

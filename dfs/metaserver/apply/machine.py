@@ -231,7 +231,7 @@ class MetadataMachine:
         return index
 
     def scrub_next(self, limit: int) -> bool:
-        """Read so many records for the scrub.  Returns whether its pass is complete.  Raises StoreError."""
+        """Read the next ``limit`` records for the scrub.  Returns whether its pass is complete.  Raises StoreError."""
         try:
             return self.scrub.read(self.store, self._head.hash, limit)
         except StoreCorrupt as error:

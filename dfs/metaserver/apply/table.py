@@ -65,7 +65,10 @@ from dfs.protocol.values import MAX_REPLICATION
 
 
 class Row(NamedTuple):
-    """``level`` is the feature level that added the command.  ``rule`` applies it, and returns its answer."""
+    """
+    A row of the command table.  ``level`` is the feature level that added the command.  ``rule`` applies it, and
+    returns its answer.
+    """
 
     command: type[Any]
     level: int

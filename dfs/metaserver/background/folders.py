@@ -70,7 +70,11 @@ async def tend_history(leader: Leader) -> bool:
 
 
 def _history_due(store: IKeyValueStore, table: Table[Any], after: str, time_ms: int) -> list[tuple[str, bool]]:
-    """:param table: its keys begin with a top folder."""
+    """
+    A page of top folders, each with whether its history needs upkeep.
+
+    :param table: its keys begin with a top folder.
+    """
     pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
     folders = dict.fromkeys(table.parse(key)[0] for key, _ in pairs)
     if not folders:

@@ -24,7 +24,7 @@ SPARED_MS = 600_000  # a file stays in the trash for so long, however many are t
 
 
 async def expire_uploads(leader: Leader) -> bool:
-    """Uploads that nobody writes any more end by a command, long after their lease ended."""
+    """Expire abandoned uploads, long after their lease has ended."""
     database, leases = leader.services.database, leader.leases
     head = await leader.head.look()
     if head is None or not leader.active:
@@ -40,7 +40,7 @@ async def expire_uploads(leader: Leader) -> bool:
 
 
 async def end_multiparts(leader: Leader) -> bool:
-    """Multipart uploads that ended give their parts up, and those that nobody uses any more expire."""
+    """Release the parts of ended multipart uploads, and expire idle uploads."""
     database, head = leader.services.database, await leader.head.look()
     if head is None or not leader.active:
         return False

@@ -88,7 +88,11 @@ JOBS: dict[str, tuple[float, Round]] = {
 
 
 class Leadership:
-    """:ivar leader: what it knows."""
+    """
+    Loads a leader's state and runs its periodic jobs, for one term.
+
+    :ivar leader: what it knows.
+    """
 
     def __init__(self, services: Services, term: int) -> None:
         self.leader = Leader(services, term)

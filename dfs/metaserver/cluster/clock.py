@@ -94,7 +94,7 @@ class Timekeeper:
         self._ticker.start(now=True)
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Stop the ticker.  Idempotent."""
         self._ticker.stop()
 
     def now_ms(self) -> int:

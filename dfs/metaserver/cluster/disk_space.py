@@ -64,7 +64,7 @@ class DiskSpace:
         self._ticker.start(now=True)
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Stop watching the disk.  Idempotent."""
         self._ticker.stop()
         self._is_running = False
 

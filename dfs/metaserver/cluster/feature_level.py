@@ -61,7 +61,7 @@ class FeatureLevel:
             await self.require(level_needed(command, RELEASED))
 
     async def require(self, level: int) -> None:
-        """Where the level is not known yet, the members are asked now.  Raises UnknownRequest."""
+        """Require a feature level, asking the members if it is not known yet.  Raises UnknownRequest."""
         if not self.has(level):
             await self.ask()
         if not self.has(level):

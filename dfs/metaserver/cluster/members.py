@@ -24,7 +24,7 @@ class Members(Mapping[str, str]):
         self._addresses = {name: address for name, address in found.items() if address}
 
     def since(self, name: str) -> float:
-        """When this server first heard that it is a member; minus infinity for one that the flags name."""
+        """When this server first learnt of a member, or minus infinity if the flags name it."""
         return self._since.get(name, -inf)
 
     def __getitem__(self, name: str) -> str:

@@ -23,7 +23,11 @@ AWAKE = 5.0  # seconds after a probe
 
 
 class OwnDisk:
-    """:param probed: called after each probe, and while one hangs."""
+    """
+    Watches the disk of this metadata server.
+
+    :param probed: called after each probe, and while one hangs.
+    """
 
     def __init__(
         self, config: MetaConfig, runtime: Runtime, alarms: Alarms, probed: Callable[[Condition], None]

@@ -96,7 +96,7 @@ class OwnTables:
         self._ticker.start()
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Cancel the timers.  Idempotent."""
         self._ticker.stop()
         if self._resting is not None and self._resting.active():
             self._resting.cancel()

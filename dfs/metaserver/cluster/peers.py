@@ -23,7 +23,10 @@ Answer = TypeVar("Answer")
 
 
 class Peers:
-    """:param node: our own name.
+    """
+    The control connections to the other metadata servers.
+
+    :param node: our own name.
     :param addresses: the members' addresses by name, as they are known at each moment.
     :param admits: whether this incarnation of a member may speak.
     """

@@ -13,7 +13,11 @@ from dfs.protocol.messages import Checkpoints, GetCheckpoints, ProblemKind
 
 
 class StateCheck:
-    """:param node: this server's name."""
+    """
+    Compares the state hashes of the members.
+
+    :param node: this server's name.
+    """
 
     def __init__(
         self, node: str, machine: MetadataMachine, database: Database, peers: Peers, members: Members, alarms: Alarms

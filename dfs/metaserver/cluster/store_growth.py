@@ -76,7 +76,7 @@ class StoreGrowth:
             self._ticker.start()
 
     def stop(self) -> None:
-        """Idempotent.  Closing the tables removes an unfinished copy."""
+        """Stop the ticker.  Idempotent.  Closing the tables removes an unfinished copy."""
         self._ticker.stop()
 
     def _tick(self, ticks: int) -> None:

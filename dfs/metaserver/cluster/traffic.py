@@ -22,5 +22,5 @@ class Traffic:
         self._minutes[minute] = TrafficSample(minute, known.received + received, known.sent + sent)
 
     def samples(self, wall_time: float) -> tuple[TrafficSample, ...]:
-        """Oldest first.  A minute in which no gateway reported has no sample."""
+        """The traffic of each recent minute, oldest first.  A minute in which no gateway reported has no sample."""
         return tuple(each for each in self._minutes.values() if 0 <= wall_time // 60 - each.minute < TRAFFIC_MINUTES)

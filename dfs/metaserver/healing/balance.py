@@ -52,7 +52,11 @@ def fills(loads: Iterable[Load]) -> list[Fill]:
 
 
 class Balance:
-    """:param threshold: per mille of a node's space."""
+    """
+    Decides which replicas move to even out the nodes' fill.
+
+    :param threshold: per mille of a node's space.
+    """
 
     def __init__(self, loads: Iterable[Load], threshold: int) -> None:
         loads = [load for load in loads if load.total > 0]

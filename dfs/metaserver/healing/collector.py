@@ -124,7 +124,7 @@ class Collector:
         self._has_kept = False  # records that could have gone
 
     def ended(self, file_id: int) -> None:
-        """A file ended."""
+        """Queue a file that has ended for garbage collection."""
         if file_id not in self._work and len(self._waiting) < MAX_WAITING:
             self._waiting[file_id] = None
 
@@ -196,7 +196,7 @@ class Collector:
         return orders
 
     def forget_gone(self, known: Collection[int]) -> None:
-        """Nodes that are not ``known`` were removed: there is nobody to order."""
+        """Count the chunks on nodes that are no longer ``known`` as freed."""
         for work in self._work.values():
             gone = [(index, node) for index, node in work.to_order if node not in known]
             if gone:

@@ -27,7 +27,8 @@ _SLICE = 0.5  # seconds that are summed up in one entry
 
 
 class Meter:
-    """Bytes/s of copies.
+    """
+    Measures the rate of copies, in bytes a second.
 
     :ivar usual: the rate when it was last at work for a while; 0: never yet.
     """

@@ -44,7 +44,7 @@ LATE_EVERY = 1.0  # seconds between two searches for copies that take too long
 
 @define
 class PendingCopy:
-    """``is_doubtful``: something happened to its chunk meanwhile."""
+    """A copy in progress.  ``is_doubtful``: something happened to its chunk meanwhile."""
 
     copy: Copy
     deadline: float
@@ -71,7 +71,7 @@ class PendingCopies:
         self._of_job[copy.job] = self._of_key[key] = pending
 
     def end(self, job: int) -> PendingCopy | None:
-        """The copy ended; None: it was not under way."""
+        """Remove and return a job's copy, or None if it was not in progress."""
         pending = self._of_job.pop(job, None)
         if pending is not None:
             del self._of_key[pending.copy.chunk.file_id, pending.copy.chunk.index]
@@ -82,7 +82,7 @@ class PendingCopies:
         return self._of_key.get(key)
 
     def doubt(self, key: Key) -> bool:
-        """Something happened to the chunk; whether a copy of it is under way."""
+        """Mark a chunk's copy as doubtful, because the chunk has changed.  Returns whether one is in progress."""
         pending = self._of_key.get(key)
         if pending is not None:
             pending.is_doubtful = True

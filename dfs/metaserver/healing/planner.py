@@ -147,7 +147,7 @@ class Planner:
             self._scan_again |= self._open_scans.setdefault(scan, b"") != b""
 
     def node(self, view: placement.NodeView) -> None:
-        """A node as it is now: called at each change of state and at heartbeats."""
+        """Update the view of a node.  Called at each change of state and at heartbeats."""
         former = self._nodes.get(view.number)
         self._nodes[view.number] = view
         self._idle.changed(view.number, view)

@@ -21,7 +21,11 @@ class _Bucket:
 
 
 class RateLimit:
-    """:param node_rate, cluster_rate: bytes/s, 0 for no limit."""
+    """
+    Limits the rate of copies, for each node and for the cluster.
+
+    :param node_rate, cluster_rate: bytes/s, 0 for no limit.
+    """
 
     def __init__(self, node_rate: int = 0, cluster_rate: int = 0) -> None:
         self.node_rate, self.cluster_rate = node_rate, cluster_rate
@@ -43,8 +47,10 @@ class RateLimit:
         return 0.0 if level > 0 else (1 - level) / rate
 
     def rate_of(self, client_rate: int) -> int:
-        """Bytes/s that a node may move while clients take so many: what they leave, and a share that they cannot have,
-        for what is never healed is lost some day; 0 for no limit."""
+        """
+        The bytes a second that a node may copy, or 0 for no limit.  It gets what clients leave, but at least a fixed
+        share, so that repair never starves.
+        """
         return max(self.node_rate // YIELD, self.node_rate - client_rate)
 
     def began(self, source: int, target: int, length: int, now: float) -> None:

@@ -47,8 +47,10 @@ class Request:
 
 @frozen
 class Reply:
-    """``after`` is where the scan goes on, None when it ended; ``listed`` are the chunks of the scan;
-    ``at`` is the log index as of which all this was read."""
+    """
+    The chunks that were read for a Request.  ``after`` is where the scan goes on, None when it ended; ``listed`` are
+    the chunks of the scan; ``at`` is the log index as of which all this was read.
+    """
 
     request: Request
     after: bytes | None
@@ -96,7 +98,11 @@ def _is_scanned(view: NodeView) -> bool:
 
 @define
 class Scans:
-    """:ivar open: scans that did not end yet, by name, and where they go on; they take turns."""
+    """
+    The scans that feed the repair planner.
+
+    :ivar open: scans that did not end yet, by name, and where they go on; they take turns.
+    """
 
     open: OrderedDict[int, bytes] = field(factory=OrderedDict)
     _again: dict[int, dict[int, bytes]] = field(factory=dict)  # by queue, then by scan

@@ -46,7 +46,7 @@ class Stale:
 
 @frozen
 class StaleOrder:
-    """Have its node remove it, for ``committed`` is the generation that counts."""
+    """An order to remove a stale replica.  ``committed`` is the chunk's valid generation."""
 
     job: int
     stale: Stale
@@ -84,7 +84,7 @@ class StaleReplicas:
         self._ordered: dict[int, tuple[Stale, float]] = {}
 
     def offer(self, stale: Stale) -> None:
-        """An inventory named it."""
+        """Queue a stale replica that an inventory has listed."""
         waiting = self._waiting.setdefault(stale.node, OrderedDict())
         if self._count < MAX_WAITING and stale not in waiting:
             waiting[stale] = None

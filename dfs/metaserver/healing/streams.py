@@ -52,7 +52,11 @@ class Streams:
         return self.rate_limit.is_open(now)
 
     def begin(self, copy: Copy, now: float, living: Container[int] = ()) -> None:
-        """:param living: the nodes from which a lost shard can be rebuilt."""
+        """
+        Count a new copy against its nodes and the rate limit.
+
+        :param living: the nodes from which a lost shard can be rebuilt.
+        """
         self._began[copy.job] = now
         for node in {copy.source, copy.target}:
             self.busy[node] = self.busy.get(node, 0) + 1
@@ -65,7 +69,11 @@ class Streams:
                 self.changed.add(node)
 
     def end(self, copy: Copy, done_at: float | None = None) -> None:
-        """:param done_at: when it succeeded; None if it did not."""
+        """
+        Free the nodes of a copy that has ended.
+
+        :param done_at: when it succeeded; None if it did not.
+        """
         began = self._began.pop(copy.job, 0.0)
         is_quick = done_at is not None and done_at - began <= QUICK
         for node in {copy.source, copy.target}:

@@ -281,7 +281,10 @@ class Trimmer:
         return found
 
     def trimmed(self, job: int, succeeded: bool) -> Trim | None:
-        """The node reports on an order; what was trimmed.  A node that refuses is asked again later."""
+        """
+        Handle a node's report on an order, and return the completed Trim, if any.  A node that refuses is asked again
+        later.
+        """
         key = self._jobs.pop(job, None)
         trim = self._work.get(key) if key is not None else None
         if key is None or trim is None or trim.step is not Step.ORDERED:
@@ -305,7 +308,7 @@ class Trimmer:
             self._drop(key)
 
     def node_died(self, node: int) -> None:
-        """What depended on it is dropped."""
+        """Drop the trims that involve a dead node."""
         for key, trim in list(self._work.items()):
             if node == trim.goes or any(node == survivor.node for survivor in trim.survivors):
                 self._drop(key)
@@ -326,7 +329,10 @@ class Trimmer:
 
 
 def _count_as_gone(views: dict[int, NodeView], trim: Trim) -> None:
-    """Otherwise the fullest node would lose all replicas of a batch, and a rebalance would move them back and forth."""
+    """
+    Subtract a planned trim from its node's view.  Otherwise the fullest node would lose all replicas of a batch, and a
+    rebalance would move them back and forth.
+    """
     if not trim.evidence and (view := views.get(trim.goes)) is not None:
         views[trim.goes] = evolve(view, held=max(0, view.held - trim.copies.length))
 
@@ -363,6 +369,6 @@ def _survivors(row: Row, nodes: Collection[int]) -> tuple[DurableReplica, ...]:
 
 
 def retirement(trim: Trim) -> Retirement:
-    """What to propose for it."""
+    """The Retirement to propose for a trim."""
     chunk = trim.copies
     return Retirement(chunk.file_id, chunk.index, chunk.generation, trim.goes, trim.number, trim.survivors)

@@ -47,7 +47,10 @@ class Sum:
 
 
 class Unplaceable:
-    """:param most: chunks that are held.
+    """
+    The chunks that need a copy which no node can take.
+
+    :param most: chunks that are held.
     :ivar held: in the order in which they are looked at.
     :ivar tally: their sums.
     """
@@ -150,7 +153,8 @@ class Unplaceable:
         self._has_returned = True
 
     def begin(self, now: float, scans: Container[int]) -> list[int]:
-        """Begin a round if one is due; the scans that it needs.
+        """
+        Begin a round if one is due.  Returns the scans that it needs.
 
         :param scans: those that have not ended yet.
         """

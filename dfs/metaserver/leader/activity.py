@@ -36,7 +36,11 @@ _OFF = Balancing.OFF.name.lower()
 
 
 class Activity:
-    """:ivar healing, rebalancing: how fast copies go that chunks lack, and those that only rebalance the nodes."""
+    """
+    Sums up the leader's work, for the event log and the status.
+
+    :ivar healing, rebalancing: how fast copies go that chunks lack, and those that only rebalance the nodes.
+    """
 
     def __init__(self) -> None:
         self.healing, self.rebalancing = Meter(), Meter()

@@ -101,7 +101,10 @@ class Allocation:
 
 
 class Reservation:
-    """:param choose: count, length, nodes to avoid, what the writer prefers.
+    """
+    The nodes chosen for the chunks of one request.
+
+    :param choose: count, length, nodes to avoid, what the writer prefers.
     :param choose_stripe: the policy, and the length of a shard.
     """
 

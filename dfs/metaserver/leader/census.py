@@ -36,8 +36,10 @@ POLL = 0.02
 
 @define
 class _Count:
-    """``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it does not pause.
-    ``resumed`` is when it was taken from the tables, where it may have lain for days."""
+    """
+    One run of the census.  ``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it
+    does not pause.  ``resumed`` is when it was taken from the tables, where it may have lain for days.
+    """
 
     places: Mapping[int, Place]
     changes: bytes

@@ -32,7 +32,11 @@ def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) ->
 
 
 class Grants:
-    """:param now_ms: cluster time, in which grants expire."""
+    """
+    Signs the grants that the leader hands out.
+
+    :param now_ms: cluster time, in which grants expire.
+    """
 
     def __init__(self, keys: KeyRing, now_ms: Callable[[], int]) -> None:
         self._keys = keys

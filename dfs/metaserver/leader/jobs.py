@@ -74,7 +74,7 @@ class Jobs:
         return sum(map(len, self._waiting.values()))
 
     def put(self, node: int, job: Job, expires: float) -> None:
-        """Have ``node`` do it; sent with the answers to its heartbeats until ``expires``."""
+        """Queue a job for ``node``.  It is sent with the answers to its heartbeats until ``expires``."""
         waiting = self._waiting.setdefault(node, OrderedDict())
         if len(waiting) < MAX_WAITING:
             waiting[job.job] = _Waiting(job, expires)

@@ -244,7 +244,7 @@ class Leader:
         return PieceOrder(index, target, sha256 or bytes(32), grant)
 
     async def policies(self, most: int) -> list[FolderPolicy]:
-        """The first of those that are set, by folder."""
+        """The first ``most`` redundancy policies, ordered by folder."""
         found, after = await self.services.database.look(conversions.policies, None)
         while after is not None and len(found) < most:
             more, after = await self.services.database.look(conversions.policies, after)
@@ -279,7 +279,7 @@ class Leader:
         self.services.roster.forget(number)
 
     def _node_gone(self, number: int) -> None:
-        """What counted on it, or waited for it, is given up."""
+        """Drop all work that depends on a dead or removed node."""
         self.jobs.drop(number)
         self.trims.node_died(number)
         self.stale.forget(number)

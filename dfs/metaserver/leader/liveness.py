@@ -90,7 +90,7 @@ class Liveness:
         return node.claim[1]
 
     def heard(self, number: int, boot: bytes, now: float) -> Beat:
-        """A heartbeat came."""
+        """Record a heartbeat, and return how to treat its sender."""
         node = self._nodes.get(number)
         if node is None:
             return Beat.REGISTER

@@ -40,7 +40,11 @@ class Granted:
 
 
 class ReservedIds:
-    """:param lease_ms: for how long ids are taken from a range, and how long its writers are waited for after that."""
+    """
+    The ranges of file ids that this leader has reserved.
+
+    :param lease_ms: for how long ids are taken from a range, and how long its writers are waited for after that.
+    """
 
     def __init__(self, lease_ms: int) -> None:
         self._lease_ms = lease_ms

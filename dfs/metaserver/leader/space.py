@@ -28,7 +28,7 @@ PADDING = 4096
 
 @frozen
 class Need:
-    """Room for ``size`` bytes on each of so many disks."""
+    """Room for ``size`` bytes on each of ``disks`` disks."""
 
     disks: int
     size: int = CHUNK_SIZE
@@ -81,14 +81,16 @@ class Margins:
         return sum(max(0, marks.trash - free) for free, marks, trash, _ in full if free + trash > marks.healing)
 
     def could_help(self, length: int, stored: int, disks: int) -> bool:
-        """Whether so many disks would take uploads once ``length`` of the ``stored`` bytes have ended.  Each disk is
-        taken to get back the same part of what it holds.  Holes count as stored, and take no space."""
+        """
+        Whether at least ``disks`` disks would take uploads once ``length`` of the ``stored`` bytes are freed.  Each
+        disk is taken to get back the same part of what it holds.  Holes count as stored, and take no space.
+        """
         part = length / max(1, min(stored, sum(disk.used for disk in self._disks)))
         rooms = (free + min(length, used * part) - marks.uploads for free, marks, _, used in self._disks)
         return sum(room >= CHUNK_SIZE for room in rooms) >= disks
 
     def has_room(self, disks: int) -> bool:
-        """Whether so many disks still take uploads."""
+        """Whether at least ``disks`` disks still take uploads."""
         return self.could_help(0, 0, disks)
 
     def _helped(self, size: int) -> list[int]:
@@ -113,7 +115,7 @@ class ReturningSpace:
     _needed: tuple[Need, float] = Need(0), 0.0
 
     def expect(self, now: float) -> None:
-        """Something is being deleted, or is about to be."""
+        """Note that space will soon be freed by a deletion."""
         self._until = now + SETTLE
 
     def is_expected(self, now: float) -> bool:

@@ -48,7 +48,8 @@ class _Rack:
 
 
 class Candidates:
-    """Begins empty.
+    """
+    A weighted set of nodes, grouped by rack, from which placement draws.
 
     :ivar count: nodes that could take a replica.
     """

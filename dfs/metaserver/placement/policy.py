@@ -102,7 +102,7 @@ class NodePool:
             self.put(node)
 
     def put(self, view: NodeView) -> None:
-        """The node as it is now; it is alive or suspect, and has room."""
+        """Add or update a node, which must be alive or suspect, and have room."""
         here, there = self._alive, self._suspect
         if view.state is not NodeState.ALIVE:
             here, there = there, here

@@ -19,7 +19,7 @@ def place_of(rack: str, machine: str = "") -> str:
 
 
 def rack_of(place: str) -> str:
-    """The rack alone."""
+    """The rack of a place, without its machine."""
     return place.partition(_MACHINE)[0]
 
 
@@ -32,7 +32,7 @@ def _prefixes(place: str) -> tuple[str, ...]:
 
 
 def counts(racks: Sequence[str]) -> dict[str, int]:
-    """How many of them share each beginning of a path."""
+    """How many of the racks share each path prefix."""
     found: dict[str, int] = {}
     for rack in racks:
         for prefix in filter(None, _prefixes(rack)):

@@ -17,7 +17,11 @@ NAMED = 8
 
 
 class AtRestRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the request that requires encryption at rest.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading

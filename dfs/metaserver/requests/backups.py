@@ -25,7 +25,7 @@ GIVE_UP = 10.0  # seconds without a read, after which another reader may take ov
 
 @define
 class _Reading:
-    """``last`` is the piece that ends at ``offset``."""
+    """A client's progress through the snapshot stream.  ``last`` is the piece that ends at ``offset``."""
 
     reader: bytes
     source: Source

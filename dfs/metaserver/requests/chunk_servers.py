@@ -45,7 +45,10 @@ MAX_LOOKS = 20_000  # at nodes, a second, by rounds of repair that heartbeats as
 
 
 class ChunkServerRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable.
+    """
+    Handles the registrations and heartbeats of chunk servers.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
     :param cluster_time_ms: as last seen applied here.
     """
@@ -161,7 +164,7 @@ class ChunkServerRequests:
         return evolve(answer, protection=self._protection(answer.cluster_time_ms))
 
     async def protection(self, request: GetProtection) -> Protection:
-        """Any member answers, once it has caught up."""
+        """Say whether the cluster is protected.  Any member answers, once it has caught up."""
         await self._services.clock.follow()
         head = await self._services.database.read(queries.head)
         if head is None or not await self._services.database.look(founding.is_begun):  # so long it looks open

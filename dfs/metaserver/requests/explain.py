@@ -43,7 +43,11 @@ REFUSED = {
 
 
 class ExplainRequests:
-    """:param leading: the present leadership; raises DFSError where there is none."""
+    """
+    Handles the request to explain a chunk's placement.
+
+    :param leading: the present leadership; raises DFSError where there is none.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading

@@ -28,7 +28,10 @@ LOCATED = 16  # chunks in the answer to OpenRange
 
 
 class FileRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable.
+    """
+    Handles the requests about committed files.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
     """
 

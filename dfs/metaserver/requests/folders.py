@@ -19,7 +19,11 @@ from dfs.protocol.messages.folders import FILTER_LEVEL, PastUsage
 
 
 class FolderRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about folders: settings, renames, usage, quotas and expiry.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading

@@ -69,7 +69,11 @@ def _rooms(leader: Leader) -> list[int]:
 
 
 async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
-    """:param need: the trash yields until it is met, if it can meet it."""
+    """
+    The error for a write that full disks refuse.
+
+    :param need: the trash yields until it is met, if it can meet it.
+    """
     if leader.disk_space.is_read_only:  # nothing can be freed
         return ClusterFull(sentence)
     if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.look()).for_writer(need):
@@ -98,7 +102,11 @@ async def _trash_length(leader: Leader) -> int:
 
 
 class _Shortfall(FileTooLarge):
-    """:ivar lacking: bytes of the file that would find no room even without the trash."""
+    """
+    A file does not fit on the disks.
+
+    :ivar lacking: bytes of the file that would find no room even without the trash.
+    """
 
     def __init__(self, length: int, fits: int) -> None:
         super().__init__(f"the file has {format_size(length)}, and the disks take {format_size(fits)} at most")
@@ -106,7 +114,11 @@ class _Shortfall(FileTooLarge):
 
 
 class SpaceRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about space, and adds advice to refusals for full disks.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, leading: Callable[[], Leader]) -> None:
         self._leading = leading

@@ -18,7 +18,11 @@ AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
 
 
 class HistoryRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about moments, snapshots, versions and the change feed.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading

@@ -40,7 +40,11 @@ MOST_RESTING = 18.0  # seconds to which rests may stretch a request, because the
 
 
 class InventoryRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Compares the inventories of chunk servers with the tables.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading

@@ -28,7 +28,10 @@ ALARM_FOR = 15.0
 
 
 class KeyRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable.
+    """
+    Issues tickets, and distributes the key ring.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
 
     :ivar exchange: runs while the server does.
     """

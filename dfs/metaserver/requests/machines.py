@@ -23,7 +23,11 @@ def _authorities(ring: Ring) -> bytes:
 
 
 class MachineRequests:
-    """:param leading: raises NotLeader or Unavailable unless this member leads."""
+    """
+    Handles the requests to join the cluster and to get its certificate authority.
+
+    :param leading: raises NotLeader or Unavailable unless this member leads.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], object]) -> None:
         self._services, self._leading = services, leading

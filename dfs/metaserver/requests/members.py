@@ -50,7 +50,7 @@ def role_of(status: RaftStatus) -> str:
 
 
 class MemberRequests:
-    """Any member lists them; only the leader changes them."""
+    """Handles the requests about Raft's members.  Any member lists them; only the leader changes them."""
 
     def __init__(self, services: Services, raft: RaftNode) -> None:
         self._services, self._raft = services, raft

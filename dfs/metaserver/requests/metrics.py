@@ -31,7 +31,11 @@ GATEWAY_MEMORY = 86400.0
 
 
 class MetricsRequests:
-    """:param leading: the present leadership; raises DFSError where there is none."""
+    """
+    Handles the requests for metrics and trends, and the reports of gateways.
+
+    :param leading: the present leadership; raises DFSError where there is none.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
         self._services, self._leading, self._leader = services, leading, leader

@@ -13,7 +13,11 @@ from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 
 
 class MirrorRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about mirrors.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading

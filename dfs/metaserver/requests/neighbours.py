@@ -47,7 +47,11 @@ class SharedFile:
 
 
 class NeighbourRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the shortcuts for local clients: the places of replicas, and puts from shared memory.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], reserved: ReservedRequests) -> None:
         runtime = services.runtime

@@ -44,7 +44,11 @@ MAX_THRESHOLD = 500  # per mille
 
 
 class NodeRequests:
-    """:param leading: the present leadership; raises DFSError where there is none."""
+    """
+    Handles an operator's requests about chunk servers, rebalancing and events.
+
+    :param leading: the present leadership; raises DFSError where there is none.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading

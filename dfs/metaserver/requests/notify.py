@@ -47,7 +47,11 @@ class _Sender:
 
 
 class NotifyRequests:
-    """:param leading: the present leadership; raises DFSError where there is none."""
+    """
+    Handles the targets of notifications, and chooses the gateway that sends.
+
+    :param leading: the present leadership; raises DFSError where there is none.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading

@@ -33,7 +33,11 @@ MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
 
 
 class ReservedRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles uploads under reserved ids.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database

@@ -18,7 +18,11 @@ from dfs.raft.survivor import EPOCH
 
 
 class SafetyRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the request for the files' safety, and machines' reports on their disks.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading

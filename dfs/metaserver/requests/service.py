@@ -63,7 +63,11 @@ from dfs.raft.node import RaftNode
 
 @implementer(IService)
 class MetaService:
-    """:ivar leader: the present leadership of this server, or None."""
+    """
+    Dispatches each request to its handler.
+
+    :ivar leader: the present leadership of this server, or None.
+    """
 
     def __init__(
         self, services: Services, transport: RaftTransport, raft: RaftNode, audit: AuditLog, rings: RingStore

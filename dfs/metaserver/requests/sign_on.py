@@ -22,7 +22,11 @@ LEVEL = 6  # from which every member reads session tokens
 
 
 class SignOnRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about identity providers and temporary keys.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading

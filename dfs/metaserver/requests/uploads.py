@@ -55,7 +55,11 @@ Placed = TypeVar("Placed", UploadGranted, Placements)
 
 
 class UploadRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests that create, resume and commit uploads.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database
@@ -259,7 +263,7 @@ class UploadRequests:
         return placed
 
     async def _upload(self, file_id: int) -> UploadRecord | None:
-        """The command checks it again when it is applied."""
+        """Read an upload's record.  The command checks it again when it is applied."""
         return await self._database.read(queries.upload, file_id)
 
     async def _existing(self, file_id: int) -> UploadRecord:

@@ -30,7 +30,11 @@ SIGNING_DAYS = range(-7, 2)
 
 
 class UserRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+    """
+    Handles the requests about users, keys, named policies and signatures.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], guests: GuestList) -> None:
         self._services, self._database, self._leading = services, services.database, leading

@@ -45,7 +45,11 @@ class Margin(NamedTuple):
 
 @define
 class Page:
-    """:ivar lost: by id, the files with a chunk that cannot be read."""
+    """
+    The counts from one page of the census.
+
+    :ivar lost: by id, the files with a chunk that cannot be read.
+    """
 
     chunks: Counter[Margin] = field(factory=Counter)
     bytes: Counter[Margin] = field(factory=Counter)
@@ -79,7 +83,7 @@ class Tally:
         self.last_lost = max(page.lost, default=self.last_lost)
 
     def groups(self) -> list[ChunkGroup]:
-        """The weakest first."""
+        """The groups of chunks, weakest first."""
         groups = [ChunkGroup(*each, chunks, self.bytes[each]) for each, chunks in self.chunks.items()]
         return sorted(groups, key=lambda each: (each.left >= each.scheme.data, each.disks, each.machines, each.sure))
 
@@ -88,7 +92,11 @@ class Tally:
 
 
 def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int, Place]) -> Margin:
-    """:param holders: the nodes of each copy or shard.  Of a shard that is being moved only one replica counts."""
+    """
+    How many losses a chunk survives.
+
+    :param holders: the nodes of each copy or shard.  Of a shard that is being moved only one replica counts.
+    """
     pieces = [found for nodes in holders if (found := [places[node] for node in nodes if node in places])]
     sure = [first for each in pieces if (first := next((place for place in each if place.is_sure), None))]
     return Margin(

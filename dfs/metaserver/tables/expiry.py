@@ -92,7 +92,7 @@ def agenda(store: IKeyValueStore) -> Agenda:
 
 
 def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:
-    """The first of those that are due."""
+    """The first page of the names that are due for expiry."""
     table = schema.DUE_NAMES
     return [table.parse(key)[1] for key, _ in store.scan(table.letter, table.prefix(now_ms + 1), PAGE)]
 

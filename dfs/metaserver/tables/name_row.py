@@ -26,14 +26,17 @@ _FILE = Codec(FileRecord, version=1)
 
 @record
 class NameRow:
-    """``copy`` is empty for a long record, and in the rows of older releases until they are migrated."""
+    """
+    The row of a name: its file's id, and a copy of that file's record.  ``copy`` is empty for a long record, and in the
+    rows of older releases until they are migrated.
+    """
 
     number: int
     copy: bytes = b""
 
 
 class NameCodec:
-    """See the module."""
+    """Encodes and decodes a NameRow."""
 
     @staticmethod
     def encode(row: NameRow) -> bytes:

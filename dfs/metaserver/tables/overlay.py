@@ -101,7 +101,7 @@ class Overlay:
         return (self.changes[key] if key in self.changes else self.originals[key]) is not None
 
     def get(self, key: bytes) -> bytes | None:
-        """Plain bytes."""
+        """The raw bytes stored under a key, or None."""
         value = self.changes.get(key, _ABSENT)
         if value is _ABSENT:
             return self.originals[key]
@@ -109,7 +109,7 @@ class Overlay:
         return value
 
     def read(self, key: bytes, codec: Codec[Record]) -> Record | None:
-        """A record."""
+        """The decoded record stored under a key, or None."""
         found: Any = self.changes.get(key, _ABSENT)
         if found is _ABSENT:
             found = self._decoded.get(key, _ABSENT)

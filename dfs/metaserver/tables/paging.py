@@ -40,7 +40,7 @@ class PageRoom:
 
     @property
     def left(self) -> int:
-        """Entries."""
+        """How many more entries the page may take."""
         return self._limit - self.count
 
     @property

@@ -256,7 +256,7 @@ def list_files(
 
 
 def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -> ExtentPage:
-    """Where the bytes of a composed file lie.  One look for each halving of its rows finds the first."""
+    """A page of a composed file's extents.  A binary search finds the first."""
     check_limit(limit)
     file = readable_file(store, file_id)
     if not file.extents:

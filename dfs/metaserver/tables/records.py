@@ -185,7 +185,7 @@ class FolderRecord:
 
 @frozen
 class SnapshotRecord:
-    """``deadline_ms`` is as in History."""
+    """A stored snapshot.  ``deadline_ms`` is as in History."""
 
     snapshot: Snapshot
     deadline_ms: U64
@@ -272,7 +272,7 @@ class ExtentRecord:
 
 @frozen
 class ExtentList:
-    """``holders``: files that show it; at 0 it is taken apart."""
+    """The header of an extent list.  ``holders`` counts the files that use it; at 0 it is removed."""
 
     holders: U32
     rows: U32

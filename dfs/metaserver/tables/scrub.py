@@ -59,7 +59,10 @@ def check_sum(total: bytes, expected: bytes) -> None:
 
 
 class Scrub:
-    """:ivar position: the lowest key that the pass has not read; empty between two passes.
+    """
+    Reads all records in slices, and checks them against the state hash.
+
+    :ivar position: the lowest key that the pass has not read; empty between two passes.
     :ivar ended: the wall time of the last complete pass, or 0.
     """
 
@@ -111,7 +114,7 @@ class Scrub:
             self._total, self._is_saved = updated(self._total, originals, passed), False
 
     def save(self, state_hash: bytes) -> None:
-        """Between two passes it writes nothing."""
+        """Save the scrub's position.  Between two passes it writes nothing."""
         if self._file is None or self._is_saved:
             return
         disk, path = self._file

@@ -334,7 +334,7 @@ class Transaction:
             self.tell(ShortChunk(file_id, index))
 
     def is_dead(self, node: int) -> bool:
-        """Whether its replicas do not count now."""
+        """Whether a node is recorded as dead, so that its replicas do not count."""
         record = self.node(node)
         return record is not None and record.standing == Standing.DEAD
 

@@ -84,8 +84,10 @@ def finish(state: Transaction, command: FinishUploads) -> UploadsFinished:
 
 
 def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOutcome:
-    """Where the file is refused, the name being taken say, the chunk stays committed, and the writer hears why when it
-    commits the file."""
+    """
+    Commit a chunk, and its file if that is then complete.  Where the file is refused, the name being taken say, the
+    chunk stays committed, and the writer hears why when it commits the file.
+    """
     (outcome,) = chunks.commit(state, CommitChunks((item,))).outcomes
     if FinishOutcome(outcome) is FinishOutcome.COMMITTED and _is_whole(state, item):
         _, refusal = _alone(state, lambda: _finish(state, item, wall_ms))

@@ -63,7 +63,10 @@ def set_copies(state: Transaction, command: SetCopies) -> Changed:
 
 
 def begin(state: Transaction, command: BeginPieces) -> Changed:
-    """A shard that nobody holds or needs forgets its hash, which may be that of a shard that failed its proof."""
+    """
+    Record the pieces that are about to be written.  A shard that nobody holds or needs forgets its hash, which may be
+    that of a shard that failed its proof.
+    """
     file_id = command.file_id
     chunk = _living(state, file_id, command.index)
     if chunk is None or not all(is_piece_of(each.index, command.index) for each in command.pieces):

@@ -41,7 +41,7 @@ def note_event(state: Transaction, command: NoteEvent) -> Changed:
 
 
 def care(store: IKeyValueStore) -> EventsAndBalance:
-    """The record, as it begins where there is none."""
+    """The EventsAndBalance record, or its default if none is stored."""
     return schema.EVENTS_AND_BALANCE.get(store) or EventsAndBalance()
 
 

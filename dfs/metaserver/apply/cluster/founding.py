@@ -25,7 +25,8 @@ HISTORIES = (1 << 24) - 1
 
 
 def draw(entropy: Callable[[int], bytes], protected: bool = False) -> BeginHistory:
-    """The proposer's choice.
+    """
+    A BeginHistory command with random ids, which the proposer draws.
 
     :param entropy: see Runtime.entropy.
     :param protected: the cluster refuses guests from its first moment.

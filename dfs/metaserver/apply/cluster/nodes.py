@@ -165,7 +165,7 @@ def returned(state: Transaction, command: NodeReturned) -> Changed:
 
 
 def pin(state: Transaction, command: PinMember) -> MemberPinned:
-    """The first incarnation stays; the answer tells which it is."""
+    """Record a member's incarnation, unless it has one.  The answer has the recorded one."""
     if len(command.incarnation) != 16 or not command.name:
         raise BadRequest("a member needs a name and an incarnation of 16 bytes")
     pinned = state.get(schema.MEMBERS, command.name)
@@ -282,7 +282,7 @@ def _check_removing(state: Transaction, number: int) -> NodeRecord:
 
 
 def forget(state: Transaction, command: ForgetNode) -> Changed:
-    """Changed(0): orders to it that were never carried out are forgotten first, a page at a time; ask again."""
+    """Delete an empty node's record.  Its unfulfilled orders go first, a page at a time; Changed(0) means to repeat."""
     record = _check_removing(state, command.node)
     if record.chunks:
         raise BadRequest(f"{record.chunks} replicas are recorded at {quoted(record.name)}")

@@ -69,7 +69,10 @@ MOST_SKIPPED = 1 << 38
 
 
 def draw_skip(entropy: Callable[[int], bytes], epoch: int) -> SkipIds:
-    """The proposer's choice.  The 48 bits of the counter last for a thousand of these."""
+    """
+    A SkipIds command with a random count, which the proposer draws.  The 48 bits of the counter last for a thousand of
+    these.
+    """
     return SkipIds(int.from_bytes(entropy(5), "big") >> 2, epoch)
 
 

@@ -33,7 +33,7 @@ def keep(state: Transaction, command: KeepBackup) -> Changed:
 
 
 def _ids(state: Transaction, counting: bool) -> list[int]:
-    """The oldest first."""
+    """The ids of the backups that count, or of those that do not, oldest first."""
     rows = ((each, state.get(schema.BACKUPS, each)) for (each,) in state.keys(schema.BACKUPS, MOST_ROWS))
     return [each for each, row in rows if row is not None and row.counts == counting]
 

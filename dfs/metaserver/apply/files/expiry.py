@@ -75,8 +75,10 @@ def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
 
 
 def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
-    """The leader has found them too old by these rules.  One stays if it is locked, has become the latest, or has
-    lost a tag that its rule asks for."""
+    """
+    Erase the versions that the leader has found too old by these rules.  One stays if it is locked, has become the
+    latest, or has lost a tag that its rule asks for.
+    """
     record, count = state.get(schema.EXPIRY, command.folder), 0
     for each in command.versions if record is not None and record.expiry == command.rules else ():
         state.begin(state.index)

@@ -224,7 +224,7 @@ def _count_part(state: Transaction, part: PartRecord, step: int) -> None:
 
 
 def release(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """A file that nobody reads any more lets go of its bytes."""
+    """Release the bytes of a file that can no longer be read."""
     if file.extents:
         state.put_file(file_id, None)
         hold(state, file.extents, -1)

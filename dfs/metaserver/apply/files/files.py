@@ -126,7 +126,7 @@ def take_name(state: Transaction, file: FileRecord) -> FileInfo:
 
 
 def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
-    """What is said of the file is all new; its bytes and its id stay."""
+    """Replace a file's properties.  Its bytes and its id stay."""
     check_properties(command.properties)
     if command.version_id is None:
         file_id, file = named_file(state, command.name, command.version)

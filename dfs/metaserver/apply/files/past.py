@@ -88,7 +88,7 @@ def _spared(file: FileRecord) -> FileRecord:
 
 
 def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """Out of the trash before its time, with those of its stand-ins that are there: they hold the same bytes."""
+    """Purge a file from the trash early, along with its stand-ins there, which hold the same bytes."""
     let_go(state, file_id, file)
     for _ in range(MAX_CHAIN):
         former = state.file(file_id := file.past.stand_in) if file.past.stand_in else None

@@ -38,7 +38,10 @@ def dated(state: Transaction, file: FileRecord, given: Provenance) -> FileRecord
 
 
 def without(file: FileRecord) -> FileRecord:
-    """Under another name or with other properties, the file is no longer the version that was imported."""
+    """
+    Drop a file's provenance.  Under another name or with other properties, the file is no longer the version that was
+    imported.
+    """
     return _with(file, None) if file.provenance else file
 
 

@@ -65,7 +65,7 @@ def count(state: Transaction, name: str, files: int, size: int) -> bool:
 
 
 def fits(state: Transaction, name: str, size: int) -> bool:
-    """Whether the quota of the name's top folder allows so many more bytes."""
+    """Whether the quota of the name's top folder allows ``size`` more bytes."""
     used = usage(state, top_folder(name))
     return used.quota is None or _counted_bytes(used) + size <= used.quota
 

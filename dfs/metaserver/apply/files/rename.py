@@ -30,7 +30,7 @@ def rename_file(state: Transaction, command: RenameFile) -> FileInfo:
 
 
 def _move(state: Transaction, name: str, target: str, replace: bool, checks_quota: bool = True) -> FileInfo:
-    """Two names change with one entry: nobody sees the file under both, or under none."""
+    """Rename a file atomically: it is never seen under both names, or under neither."""
     check_name(name)  # first, as ever: refusals are remembered, and all members give the same
     check_name(target)
     file_id, file = named_file(state, name)
@@ -93,7 +93,10 @@ def continue_rename(state: Transaction, command: ContinueRename) -> Done:
 
 
 def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
-    """A file stays where it is if its new name is taken or too long, or if it does not fit the quota."""
+    """
+    Move the next files of a folder rename.  A file stays where it is if its new name is taken or too long, or if it
+    does not fit the quota.
+    """
     step = state.names(record.folder, record.after, STEP + 1)
     moved, size, left = record.progress.moved, record.progress.bytes, record.progress.left
     for name in step[:STEP]:

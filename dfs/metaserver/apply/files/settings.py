@@ -228,7 +228,7 @@ def _can_be_undone(state: Transaction, folder: str, stamp: int) -> bool:
 
 
 def outdated_removals(state: Transaction, folder: str) -> list[int]:
-    """The stamps of those that no undo can reach any more."""
+    """The stamps of a folder's removals that can no longer be undone."""
     return [stamp for stamp in _removals(state, folder) if not _can_be_undone(state, folder, stamp)]
 
 

@@ -19,7 +19,11 @@ from dfs.protocol.values import Provenance
 
 
 def mode(state: Transaction, name: str, coming: Provenance | None = None) -> Versioning:
-    """:param coming: of the next version.  One that is imported is stored in the mode in which it was written."""
+    """
+    The versioning mode that applies to a name.
+
+    :param coming: of the next version.  One that is imported is stored in the mode in which it was written.
+    """
     versioning = state.folder(name).settings.versioning
     if not versioning or name == top_folder(name):
         return Versioning.OFF
