@@ -82,7 +82,11 @@ class EndedStream:
 
 @implementer(INeighbour)
 class Neighbour:
-    """:param key: that of the data folder, if it is encrypted."""
+    """
+    Lets a neighbouring metadata server locate replicas here, and store files from shared memory.
+
+    :param key: that of the data folder, if it is encrypted.
+    """
 
     def __init__(
         self, services: PutServices, service: ChunkService, traffic: ClientTraffic, machine: IMachine,

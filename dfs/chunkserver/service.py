@@ -67,7 +67,7 @@ class ChunkService:
 
     @property
     def clients(self) -> int:
-        """How many of them are clients'."""
+        """How many of the transfers in progress belong to clients."""
         return sum(put.is_clients for put in self._puts) + self._gets.clients
 
     def drain(self) -> Deferred[None]:
@@ -202,7 +202,7 @@ class ChunkService:
         self._gate.check_write(connection.peer, request.grant, first, Spread(request.targets, request.quorum))
 
     def get_opened(self, connection: IConnection, request: object, stream: IOutgoingStream) -> Deferred[object]:
-        """The head; the blocks follow."""
+        """Begin a read.  The answer is its header, and the blocks follow on the stream."""
         assert isinstance(request, GetChunk | GetChunks)
         self._gate.check_connection(connection)
         for chunk in request.chunks if isinstance(request, GetChunks) else (request,):

@@ -88,7 +88,10 @@ def refuse(sentence: str) -> NoReturn:
 
 
 def config_of(options: Any, settings: Settings, key_file: str | None, disk: IDisk) -> ChunkServerConfig:
-    """``key_file`` is DFS_KEY_FILE.  Raises SettingError, RefusedStart, WrongKey, DFSError, DiskError."""
+    """
+    Build the chunk server's configuration.  ``key_file`` is DFS_KEY_FILE.  Raises SettingError, RefusedStart, WrongKey,
+    DFSError, DiskError.
+    """
     name = check_node_name(options["node-id"])
     data = os.path.abspath(options["data"])
     meta = tuple(str(address) for address in settings[META])

@@ -40,7 +40,7 @@ MAX_FILE = 37 + 255 + SEALED_KEY + 4
 
 @frozen
 class FolderIdentity:
-    """``cluster`` and ``incarnation`` have 16 bytes each."""
+    """The content of a data folder's identity file.  ``cluster`` and ``incarnation`` have 16 bytes each."""
 
     node: str
     cluster: bytes

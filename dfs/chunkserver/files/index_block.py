@@ -48,7 +48,7 @@ def shape_of(flags: bytes) -> Shape:
 
 
 class Block(NamedTuple):
-    """``total`` is the sum of the replicas' hashes (dfs.protocol.digests)."""
+    """A packed run of index records.  ``total`` is the sum of the replicas' hashes (dfs.protocol.digests)."""
 
     size: int
     template: bytes

@@ -48,7 +48,7 @@ def create(disk: IDisk, layout: Layout, name: str) -> None:
 
 
 def leave(disk: IDisk, layout: Layout, names: Iterable[str]) -> None:
-    """Durably.  Raises DiskError."""
+    """Create markers durably.  Raises DiskError."""
     for name in names:
         create(disk, layout, name)
     disk.sync_folder(layout.changed)

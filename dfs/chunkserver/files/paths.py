@@ -78,7 +78,7 @@ class Layout:
 
     @property
     def scrub(self) -> str:
-        """Where the scrub stands."""
+        """The path of the file with the scrub's position."""
         return f"{self.root}/scrub"
 
     def folder(self, ref: ChunkRef) -> str:

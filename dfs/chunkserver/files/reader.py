@@ -124,7 +124,7 @@ class ChunkReader:
         return None
 
     def close(self) -> None:
-        """Idempotent."""
+        """Close the file.  Idempotent."""
         self._file.close()
 
 

@@ -60,7 +60,9 @@ _SEGMENT = struct.Struct(">IQQ?")
 
 @frozen
 class Snapshot:
-    """``length``: of all replicas together.  ``files``: how many have a file of their own."""
+    """
+    The whole index at one moment.  ``length``: of all replicas together.  ``files``: how many have a file of their own.
+    """
 
     blocks: Sequence[Block]
     length: int
@@ -80,8 +82,10 @@ _UNKNOWN = KnownSegment(0, 0, False)
 
 @frozen
 class Batch:
-    """``changes`` as in the file.  ``segments``: all that are known.  ``must_list``: there may be files that neither
-    the index nor a marker names."""
+    """
+    A batch of changes to the saved index.  ``changes`` as in the file.  ``segments``: all that are known.
+    ``must_list``: there may be files that neither the index nor a marker names.
+    """
 
     changes: bytes
     segments: Mapping[int, KnownSegment]
@@ -96,8 +100,10 @@ class Batch:
 
 @frozen
 class Loaded:
-    """``batch``: all batches in one.  The snapshot ends at ``base``, the file at ``end``; both are 0 in
-    version 1."""
+    """
+    A saved index as it was read.  ``batch``: all batches in one.  The snapshot ends at ``base``, the file at ``end``;
+    both are 0 in version 1.
+    """
 
     snapshot: Snapshot
     batch: Batch
@@ -150,7 +156,7 @@ def confirm(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
 
 
 def delete(disk: IDisk, layout: Layout) -> None:
-    """Durably.  Raises DiskError."""
+    """Delete the saved index durably.  Raises DiskError."""
     for path in (layout.index, _new(layout)):
         with suppress(NotFound):
             disk.unlink(path)

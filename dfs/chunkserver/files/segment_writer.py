@@ -121,7 +121,9 @@ def forget_summary(disk: IDisk, layout: Layout, number: int) -> None:
 
 
 def body_of(cluster: bytes, put: SmallPut, number: int) -> bytes:
-    """Chunk and footer.  Raises ReplicaCorrupt where the bytes are not what the client sent."""
+    """
+    The body of a record: the chunk and its footer.  Raises ReplicaCorrupt where the bytes are not what the client sent.
+    """
     put.check()
     ref, length = put.ref, len(put.content)
     footer = footers.Footer(

@@ -93,7 +93,7 @@ def marked(
 
 
 def sync_folders(disk: IDisk, folders: Sequence[str]) -> None:
-    """Make the names in them durable."""
+    """Sync each folder, so that the names in it are durable."""
     for folder in folders:
         disk.sync_folder(folder)
 

@@ -248,7 +248,8 @@ class ChunkWriter:
         return self._layout.folder(self._ref)
 
     def sync_name(self, is_synced: bool = False) -> None:
-        """The last step.
+        """
+        Make the replica's name durable, which completes the write.
 
         :param is_synced: the caller has synced the folder since the rename.
         """

@@ -121,7 +121,7 @@ class JobQueue:
             self._next()
 
     def stop(self) -> None:
-        """Begin no more; what runs goes on to its end."""
+        """Drop the queued jobs.  Running jobs go on to their end."""
         self._stopped = True
         self._queue.clear()
         for timer in self._timers.values():

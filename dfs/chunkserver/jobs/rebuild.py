@@ -33,7 +33,10 @@ ENDING = 0.5
 
 
 class RebuildRequests:
-    """:param heard: when a metadata server of our founding answered last, seconds of the reactor; None: never.
+    """
+    Handles the requests of a metadata rebuild.
+
+    :param heard: when a metadata server of our founding answered last, seconds of the reactor; None: never.
     :param end: called with a sentence when the process has to be started again.
     """
 

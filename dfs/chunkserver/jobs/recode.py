@@ -283,8 +283,10 @@ class _Blocks:
         self.done.callback(error)
 
     def take(self) -> list[Block]:
-        """The sink forgets them.  An ended stream refers to it until the next garbage collection, and would keep
-        hundreds of MiB of receive buffers from being used again."""
+        """
+        Return the blocks, and drop them from the sink.  An ended stream refers to it until the next garbage collection,
+        and would keep hundreds of MiB of receive buffers from being used again.
+        """
         blocks, self._blocks = self._blocks, []
         return blocks
 

@@ -35,7 +35,10 @@ PUT_PATIENCE = 2.0
 
 
 class Remover:
-    """:param number: our own node number, 0 while it is not known.
+    """
+    Carries out orders to delete, trim and restore replicas.
+
+    :param number: our own node number, 0 while it is not known.
     :param term: the highest of the leaders that were heard.
     :param wait_for_puts: returns when no put of a chunk is in progress.
     """

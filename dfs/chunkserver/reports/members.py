@@ -43,7 +43,10 @@ class _Contact:
 
 
 class Reporters:
-    """:param addresses: the metadata servers as the flags name them.
+    """
+    Runs one Reporter for each metadata server.
+
+    :param addresses: the metadata servers as the flags name them.
     :param leader: whom to ask who the members are.
     :param refused: called with a sentence when metadata refuses this server for good.
     """

@@ -66,7 +66,7 @@ MOST_FILES = 65_536
 
 @frozen
 class Damage:
-    """``offset`` is that of the first bad piece, None where it is not known."""
+    """A damaged replica.  ``offset`` is that of the first bad piece, None where it is not known."""
 
     replica: ListedReplica
     kind: DamageKind

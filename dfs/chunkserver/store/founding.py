@@ -73,7 +73,10 @@ def write_founding(disk: IDisk, root: str, founding: bytes) -> None:
 
 
 class Founding:
-    """:param known: as read from the folder.
+    """
+    The founding id of the cluster that this folder belongs to.
+
+    :param known: as read from the folder.
     :param pinned: called with the founding once it is known, from where on all our Hellos name it.
     """
 

@@ -24,7 +24,11 @@ T = TypeVar("T")
 
 
 class Gathering:
-    """:param groups: where the replicas go when they have waited."""
+    """
+    Delays finished replicas briefly, so that they share a sync.
+
+    :param groups: where the replicas go when they have waited.
+    """
 
     def __init__(self, clock: IReactorTime, groups: Sequence[GroupSync[Any]]) -> None:
         self._clock, self._groups = clock, groups

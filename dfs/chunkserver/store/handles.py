@@ -189,7 +189,7 @@ class SmallWriteHandle:
             raise
 
     async def abort(self) -> None:
-        """Leave nothing behind."""
+        """Discard what was written."""
         self._content = b""
         if self._file is not None:
             await self._file.abort()

@@ -23,8 +23,10 @@ class RefLocks:
 
     @asynccontextmanager
     async def hold(self, *refs: ChunkRef) -> AsyncIterator[None]:
-        """Publish, delete or set aside these generations while nobody else does.  Who asks for one of them waits
-        until all are given back."""
+        """
+        Lock these generations, to publish, delete or quarantine them.  A caller that wants any of them waits until all
+        are released.
+        """
         done: Deferred[None] = Deferred()
         before = {self._last[ref] for ref in refs if ref in self._last}
         self._last |= dict.fromkeys(refs, done)

@@ -184,7 +184,7 @@ class PackedReplicas:
 
     @contextmanager
     def appending(self) -> Iterator[None]:
-        """Within, a record may be in its segment and not yet in the index."""
+        """A context in which a record may be in its segment, but not yet in the index."""
         self._appends.append(lowest := self._next_segment())
         try:
             yield

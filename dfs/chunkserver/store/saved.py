@@ -95,8 +95,10 @@ class SavedIndex:
 
     @contextmanager
     def changing(self, what: ChunkRef | int) -> Iterator[str]:
-        """Within, the index and a replica's file or a segment may disagree.  Gives the marker that has to be durable
-        before the disk is changed; "" if none is needed."""
+        """
+        A context in which the index may disagree with a replica's file or a segment.  Gives the marker that has to be
+        durable before the disk is changed; "" if none is needed.
+        """
         name = markers.name_of(self._epoch, what) if self.is_marking else ""
         if name:
             self._markers.setdefault(name, False)
@@ -155,7 +157,7 @@ class SavedIndex:
                 raise
 
     def segments_changed(self) -> None:
-        """Other segments are known, although no replica has changed."""
+        """Make a save due, because the set of segments has changed."""
         self._is_due = True
 
     async def _save(self) -> None:
@@ -214,7 +216,10 @@ def _resume(disk: IDisk, layout: Layout, index: ReplicaIndex) -> tuple[int, Mark
 
 
 def _load(disk: IDisk, layout: Layout, index: ReplicaIndex) -> Loaded | None:
-    """Into the index.  A file that cannot be believed is deleted, because no markers are left for it from now on."""
+    """
+    Load the saved index into ``index``.  A file that cannot be believed is deleted, because no markers are left for it
+    from now on.
+    """
     try:
         loaded = saved_index.load(disk, layout)
     except DiskError as error:  # if it is the disk's fault, reading the files will tell

@@ -215,7 +215,7 @@ class ChunkStore:
         return [await each for each in begun]
 
     async def _put_file(self, small: SmallPut) -> HeldReplica | DFSError:
-        """Where nothing is packed."""
+        """Store a small replica in a file of its own, when packing is off."""
         length = len(small.content)
         blocks = [Block(0, length, small.crcs, (memoryview(small.content),))] if length else []
         try:
@@ -226,8 +226,10 @@ class ChunkStore:
             return error
 
     async def trim(self, ref: ChunkRef, number: int, reason: str) -> int:
-        """Set the replica of this number aside, durably; the number of the remove.  A replica of another number
-        stays, and one that is not there is gone already.  Raises Forbidden, NoSpace, DiskFailed."""
+        """
+        Durably quarantine the replica with this number, and return the change number of its removal.  A replica of
+        another number stays, and one that is not there is gone already.  Raises Forbidden, NoSpace, DiskFailed.
+        """
         async with self.locks.hold(ref):
             self.disk.check_writable()
             there = self.index.get(ref)
@@ -251,7 +253,9 @@ class ChunkStore:
             return taken
 
     async def delete(self, ref: ChunkRef, only: int | None = None) -> int:
-        """Remove a replica durably; the number of the remove.  A replica that is not there is removed already.
+        """
+        Delete a replica durably, and return the change number of its removal.  A replica that is not there is removed
+        already.
 
         :param only: the number that the replica must have.  Raises Forbidden if it has another.
         """

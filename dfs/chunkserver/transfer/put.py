@@ -135,7 +135,7 @@ class BlockQueue:
         self.has_all = block.offset + block.length == self._length
 
     def kick(self) -> None:
-        """Something was added, or all is here."""
+        """Wake the consumer, because a block was added or the stream has ended."""
         wake, self._wake = self._wake, None
         if wake is not None:
             wake.callback(None)
@@ -398,7 +398,7 @@ class Put:
     # ---- the members ------------------------------------------------------------------------------
 
     async def _store(self) -> None:
-        """Our own replicas."""
+        """Store this server's own replicas."""
         try:
             own = await self._payload.store(self._blocks, self._forward_end)
             if any(map(self._is_garbage, own)):

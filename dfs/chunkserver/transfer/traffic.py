@@ -18,13 +18,13 @@ class ClientTraffic:
         self._rate = 0
 
     def count(self, length: int, is_clients: bool = True) -> None:
-        """A read of so many bytes ended."""
+        """Count a finished read of ``length`` bytes."""
         self.sent += length
         if is_clients:
             self._bytes += length
 
     def count_put(self, length: int, is_clients: bool) -> None:
-        """A put of so many bytes ended."""
+        """Count a finished put of ``length`` bytes."""
         self.received += length
         if is_clients:
             self._bytes += length

@@ -270,8 +270,10 @@ class Compactor:
             return ""
 
     async def _mark_moved(self, head: RecordHead) -> None:
-        """Where a former round gave it another place and could not mark it here, that is made up for; what is not
-        listed, or is not whole where it is, stays.  Whoever asks holds the lock."""
+        """
+        Mark a record as removed that an earlier round moved but could not mark.  It stays unless its new copy is
+        indexed and intact.  The caller holds the lock.
+        """
         store, ref = self._store, head.ref
         if store.index.get(ref) is None:
             return

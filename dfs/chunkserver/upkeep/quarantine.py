@@ -63,7 +63,10 @@ ASK_AGAIN = 5.0
 
 
 class QuarantineReview:
-    """:param period: seconds that an entry is kept at least.
+    """
+    Periodically asks the metadata whether to keep, restore or delete quarantined replicas.
+
+    :param period: seconds that an entry is kept at least.
     :param ask: metadata's verdicts on entries, one for each; raises DFSError.
     :param admitted: told of each replica that is served again.
     """

@@ -169,7 +169,10 @@ def save(disk: IDisk, path: str, state: ScrubPass, slot: int) -> None:
 
 
 class Scrubber:
-    """:param period: seconds from one pass to the next.
+    """
+    Reads and verifies all replicas in the background.
+
+    :param period: seconds from one pass to the next.
     :param busy: whether others use the disk now.
     :ivar state: the pass as it stands; None until its file was read.
     """
