@@ -59,8 +59,10 @@ class ClientGone(Exception):
 
 @define
 class Response:
-    """``body`` is the bytes, or a coroutine function that writes ``length`` bytes.  HEAD sends neither.
-    ``refusal`` gives the response that is sent instead where the cluster fails before the first byte."""
+    """
+    An HTTP response.  ``body`` is the bytes, or a coroutine function that writes ``length`` bytes.  HEAD sends neither.
+    ``refusal`` gives the response that is sent instead where the cluster fails before the first byte.
+    """
 
     status: int = 200
     headers: dict[str, str] = Factory(dict)
@@ -85,8 +87,10 @@ class Exchange:
 
 @record
 class Request:
-    """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once.
-    ``share`` is what the request holds of the gateway's memory; take it before reading a large body."""
+    """
+    An HTTP request.  ``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body,
+    once.  ``share`` is what the request holds of the gateway's memory; take it before reading a large body.
+    """
 
     method: str
     raw_path: str
@@ -304,7 +308,7 @@ class HttpConnection(protocol.Protocol):
         self._wake()
 
     def stopProducing(self) -> None:
-        """connectionLost follows."""
+        """Do nothing: connectionLost follows."""
 
     def cut(self) -> None:
         """End the connection at once."""
@@ -412,7 +416,7 @@ class HttpConnection(protocol.Protocol):
         return found
 
     async def _read(self, end: float) -> bytes:
-        """Some plain bytes."""
+        """Read the next bytes, decrypted if the connection uses TLS."""
         if self._tls is None:
             return await self._receive(end)
         records: list[bytes] = []

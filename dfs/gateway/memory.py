@@ -58,7 +58,10 @@ GUESTS = (
 
 
 class Memory:
-    """:ivar connections: how many fit into their quarter.
+    """
+    The memory budgets of a gateway.
+
+    :ivar connections: how many fit into their quarter.
     :ivar uploads: for the chunks that are on their way.
     """
 
@@ -187,7 +190,7 @@ class LargeShares:
         self._changed = 0.0  # when a share was last taken
 
     async def take(self, count: int, length: int | None) -> bool:
-        """Whether the request got so many bytes for its body of this length."""
+        """Try to take ``count`` bytes for a body of ``length`` bytes.  Returns whether that succeeded."""
         if count > self._bytes.size:
             return False
         now, taking, uploads = self._reactor.seconds, self._bytes.acquire(count), self._uploads
@@ -236,7 +239,7 @@ class Pool:
         return bool(self._waiting) or self._line.has_others
 
     async def take(self, count: int) -> None:
-        """Wait until so many bytes are free, and take them.  Raises Busy."""
+        """Wait until ``count`` bytes are free, and take them.  Raises Busy."""
         if not self.is_wanted and count <= self.free:
             self.held.add(count)
             return
@@ -326,7 +329,7 @@ class Share:
             self.held = count
 
     def for_answer(self, length: int) -> bool:
-        """Count an answer that is in memory already; whether it fits."""
+        """Account for an answer that is already in memory.  Returns whether it fits."""
         if length > ALLOWANCE:
             if length > self._pool.free:
                 return False

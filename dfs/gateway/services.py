@@ -59,7 +59,11 @@ class GatewayConfig:
 
 
 class Services:
-    """:ivar observers: each hears of every request after its last byte."""
+    """
+    The shared parts of a gateway.
+
+    :ivar observers: each hears of every request after its last byte.
+    """
 
     http: HttpServer
 
@@ -82,7 +86,7 @@ class Services:
         return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def client(self) -> Client:
-        """The gateway's own.  It connects at its first use, so the gateway starts while the cluster is away."""
+        """The gateway's own client.  It connects at its first use, so the gateway starts while the cluster is away."""
         await self._follow_key_file()
         if self._client is None:
             options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)

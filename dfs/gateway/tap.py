@@ -132,7 +132,10 @@ class Options(DaemonOptions):
 
 
 def _disk_keys() -> DiskKeys | None:
-    """`dfs serve` passes them on, so that the gateway can read encrypted disks itself.  It works without them too."""
+    """
+    The disk keys, or None.  `dfs serve` passes them on, so that the gateway can read encrypted disks itself.  It works
+    without them too.
+    """
     with suppress(WrongKey):
         if path := os.environ.get(DISK_KEY_FILE.name):
             return DiskKeys.read(RealDisk(), path)

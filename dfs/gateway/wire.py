@@ -36,7 +36,10 @@ class HttpError(Exception):
 
 
 class Head(NamedTuple):
-    """``headers`` have lower-case names and Latin-1 values.  The values of a repeated name are joined by commas."""
+    """
+    The request line and headers of an HTTP request.  ``headers`` have lower-case names and Latin-1 values.  The values
+    of a repeated name are joined by commas.
+    """
 
     method: str
     target: str

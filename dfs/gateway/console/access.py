@@ -97,7 +97,7 @@ async def enable(call: Call) -> None:
 
 
 async def set_policy(call: Call) -> None:
-    """``text`` is an IAM document, or has a rule on each line."""
+    """Create or replace a named policy.  ``text`` is an IAM document, or has a rule on each line."""
     text = call.text("text").strip()
     rules = [line.strip() for line in text.splitlines() if line.strip()]
     await call.fs.users.set_policy(call.text("name"), text.encode() if text.startswith("{") else rules)

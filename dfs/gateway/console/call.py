@@ -46,7 +46,7 @@ HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and
 
 @frozen
 class Call:
-    """``fs`` acts as the user; ``arguments`` are the query, or the JSON of a POST."""
+    """A call of the console's API.  ``fs`` acts as the user; ``arguments`` are the query, or the JSON of a POST."""
 
     services: Services
     request: Request

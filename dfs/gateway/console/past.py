@@ -60,13 +60,13 @@ def _snapshot_document(snapshot: Snapshot) -> Document:
 
 
 async def snapshots_of(fs: Client, bucket: str) -> list[Document]:
-    """The newest first, without those that mirrors take for their rounds."""
+    """A bucket's snapshots, newest first, without those that mirrors take for their rounds."""
     snapshots = await fs.history.snapshots(bucket) if bucket else ()
     return [_snapshot_document(each) for each in reversed(snapshots) if not each.mirror]
 
 
 async def find_moment(call: Call) -> Document:
-    """``when`` is a time as the commands take it, or the label of a snapshot."""
+    """Resolve a moment in a folder's past.  ``when`` is a time as the commands take it, or the label of a snapshot."""
     folder, when = call.text("folder"), call.text("when")
     moment = await call.fs.history.moment(folder, when, partial=True)
     snapshots = await snapshots_of(call.fs, moment.folder)

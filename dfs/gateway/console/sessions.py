@@ -50,7 +50,10 @@ def header_token(session: Token) -> str:
 
 
 class Sessions:
-    """The methods raise HttpError, and DFSError where nobody can tell."""
+    """
+    Signs users in to the console, and checks their sessions.  The methods raise HttpError, or DFSError if the cluster
+    cannot answer.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -104,7 +107,7 @@ class Sessions:
         return signer
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
-        """``secret`` is that of the access key, or a whole login line."""
+        """Authenticate by a secret.  ``secret`` is that of the access key, or a whole login line."""
         if is_chosen(access_key) and not secret.startswith("login1:"):
             return await self._by_chosen(access_key, secret)
         if ":" in secret:
@@ -147,7 +150,10 @@ class Sessions:
         return Token(signer.access_key, signer.day, expires, nonce).signed(signer.key, "session")
 
     def cookie(self, request: Request, session: Token | None) -> dict[str, str]:
-        """The header that sets it, or with None removes it.  Without a Path it goes to the console's API alone."""
+        """
+        The header that sets the session cookie, or with None removes it.  Without a Path it goes to the console's API
+        alone.
+        """
         secure = "; Secure" if request.secure or request.headers.get("origin", "").startswith("https:") else ""
         age = LIFETIMES["session"] if session else 0
         return {"Set-Cookie": f"{self._cookie}={session or ''}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"}

@@ -56,7 +56,7 @@ def _bucket(call: Call) -> str:
 
 
 def _age(call: Call, key: str) -> float:
-    """Seconds.  An empty field is 0, which turns the setting off."""
+    """Parse a duration field into seconds.  An empty field is 0, which turns the setting off."""
     text = call.text(key)
     return parse_age(text) if text else 0.0
 

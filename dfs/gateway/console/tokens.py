@@ -39,8 +39,10 @@ def end_of(access_key: str) -> float:
 
 @frozen
 class Token:
-    """``subject`` is the file id of a link, else a random number.  For a temporary key, ``access_key`` is its session
-    token."""
+    """
+    A signed token of the console.  ``subject`` is the file id of a link, else a random number.  For a temporary key,
+    ``access_key`` is its session token.
+    """
 
     access_key: str
     day: str

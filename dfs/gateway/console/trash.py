@@ -147,7 +147,7 @@ class _Folders:
 
 
 def _folders_above(name: str) -> list[str]:
-    """The highest first.  A marker is its own folder."""
+    """The folders that contain a name, outermost first.  A marker is its own folder."""
     return [name[: slash.end()] for slash in re.finditer("/", name)]
 
 

@@ -49,7 +49,7 @@ def is_disabled(status: str) -> bool:
 
 @frozen
 class AdminCall:
-    """``fs`` acts as ``user``, who signed with ``access_key``."""
+    """A call of MinIO's admin API.  ``fs`` acts as ``user``, who signed with ``access_key``."""
 
     services: Services
     request: Request

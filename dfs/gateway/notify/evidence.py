@@ -34,7 +34,10 @@ class Absent:
 
 @frozen
 class Evidence:
-    """:ivar health: None if the cluster did not answer.
+    """
+    What is known for deciding whether a problem has ended.
+
+    :ivar health: None if the cluster did not answer.
     :ivar gateways: the names of those that are known to run.
     """
 

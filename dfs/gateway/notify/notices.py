@@ -19,7 +19,10 @@ OUTAGE = ProblemKind.NO_LEADER
 
 @frozen
 class Notice:
-    """``event`` is "began", "ended" or "test".  ``kind`` and ``subject`` are those of the problem, "" in a test."""
+    """
+    A notification to send.  ``event`` is "began", "ended" or "test".  ``kind`` and ``subject`` are those of the
+    problem, "" in a test.
+    """
 
     event: str
     message: str
@@ -37,7 +40,10 @@ def _ended(problem: Problem) -> Notice:
 
 @define
 class _Absence:
-    """:ivar since: when the problem was last listed.
+    """
+    Tracks for how long a problem has been absent.
+
+    :ivar since: when the problem was last listed.
     :ivar ended: since when it is known to have ended.
     """
 

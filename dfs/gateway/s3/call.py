@@ -127,7 +127,8 @@ class Buckets:
 
 @record
 class Call:
-    """``fs`` acts as the user who signed: the cluster checks the rights, not the gateway.
+    """
+    An authenticated S3 request.  ``fs`` acts as the user who signed: the cluster checks the rights, not the gateway.
 
     :ivar is_view_only: a policy allows this operation on an object that the user may not get.
     """

@@ -22,7 +22,7 @@ _model = cache(anycrc.Model)
 
 
 class Checksum(NamedTuple):
-    """``value`` is base64; a composite one ends in ``-`` and the number of parts."""
+    """An S3 checksum.  ``value`` is base64; a composite one ends in ``-`` and the number of parts."""
 
     algorithm: str
     value: str

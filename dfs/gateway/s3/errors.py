@@ -76,7 +76,7 @@ CODES: dict[type[Exception], str] = {
 
 
 class S3Error(Exception):
-    """``details`` are further elements of the error document."""
+    """An error with one of S3's codes.  ``details`` are further elements of the error document."""
 
     def __init__(self, code: str, sentence: str, headers: dict[str, str] | None = None, **details: str) -> None:
         super().__init__(sentence)

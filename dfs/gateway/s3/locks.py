@@ -130,7 +130,7 @@ async def get_retention(call: Call) -> Response:
 
 
 async def put_retention(call: Call) -> Response:
-    """An empty Retention removes it."""
+    """Set a version's retention.  An empty Retention removes it."""
     await _check_bucket(call)
     document = await call.document()
     if not document.tag or {each.tag for each in document} - {"Mode", "RetainUntilDate"}:

@@ -54,7 +54,7 @@ def _wanted_checksum(upload: MultipartUpload) -> tuple[str, str]:
 
 
 def _etag(part: Part) -> str:
-    """A copied part has no MD5, since nobody read its bytes: its version stands for them."""
+    """The ETag of a part.  A copied part has no MD5, since nobody read its bytes: its version stands for them."""
     return (part.properties or Properties()).get(ETAG)[:32] or f"{part.version:032x}"
 
 
@@ -112,7 +112,9 @@ async def copy_part(call: Call) -> Response:
 
 
 async def complete(call: Call) -> Response:
-    """A client that repeats it gets the same answer, even after the object was replaced."""
+    """
+    Answer CompleteMultipartUpload.  A client that repeats it gets the same answer, even after the object was replaced.
+    """
     upload = await _upload(call)
     listed = (await call.document(own_checksum=False)).findall("Part")
     if not listed:

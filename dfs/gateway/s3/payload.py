@@ -37,7 +37,7 @@ _CHUNK_HEAD = re.compile(rb"([0-9a-fA-F]{1,16})(?:;chunk-signature=(\w*))?\r\n")
 
 
 class ChunkDecoder:
-    """``aws-chunked``, fed in pieces of any length.  Its methods raise S3Error."""
+    """Decodes an ``aws-chunked`` body, fed in pieces of any length.  Its methods raise S3Error."""
 
     def __init__(self, verifier: ChunkVerifier | None) -> None:
         self._verifier = verifier
@@ -74,7 +74,7 @@ class ChunkDecoder:
                 self._verifier.chunk(self._hash.hexdigest(), self._claimed)
 
     def finish(self) -> dict[str, str]:
-        """The trailers."""
+        """Check that the body is complete, and return its trailers."""
         if not self._ended:
             raise S3Error("IncompleteBody", "the body ends before its last chunk")
         lines = (line.decode("latin-1").partition(":") for line in self._framing.splitlines() if line)

@@ -58,7 +58,11 @@ class _Further:
 
 
 class First:
-    """:param waited: see :class:`~dfs.gateway.spread.link.Gauge`."""
+    """
+    The part of the first gateway that hands connections over to further gateways.
+
+    :param waited: see :class:`~dfs.gateway.spread.link.Gauge`.
+    """
 
     def __init__(self, http: HttpServer, certificate: Certificate | None, waited: Callable[[], float]) -> None:
         self._http, self._certificate, self._ledger = http, certificate, http.memory.ledger

@@ -43,7 +43,11 @@ class Turn:
 
 @frozen
 class Report:
-    """:ivar exchanges: the requests that have ended since the last report."""
+    """
+    A further gateway's report to the first.
+
+    :ivar exchanges: the requests that have ended since the last report.
+    """
 
     load: Load
     exchanges: list[Exchange]

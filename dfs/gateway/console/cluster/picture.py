@@ -56,7 +56,10 @@ def group_after(part: Part, chunk: SurveyedChunk, lost: set[str], in_doubt: set[
 
 @frozen
 class Band:
-    """``lines`` has a word for each line from the top: solid, doubt or missing.  The lines below are not wanted."""
+    """
+    A group of equally safe chunks in the console's picture.  ``lines`` has a word for each line from the top: solid,
+    doubt or missing.  The lines below are not wanted.
+    """
 
     chunks: int
     lines: tuple[str, ...]
@@ -78,7 +81,8 @@ def _label(group: Group) -> str:
 
 
 def counted_bands(groups: Counter[Group], gap: str = "missing") -> list[Band]:
-    """The safest first.
+    """
+    The bands for counted groups of chunks, safest first.
 
     :param gap: how lost pieces are drawn.
     """

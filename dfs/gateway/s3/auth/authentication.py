@@ -68,7 +68,10 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
 
 
 async def sender_to_sts(services: Services, request: Request, body_digest: str) -> Sender:
-    """The signature always covers the body, so nobody can take a session policy out of it.  Raises S3Error."""
+    """
+    Authenticate an STS request.  The signature always covers the body, so nobody can take a session policy out of it.
+    Raises S3Error.
+    """
     if not request.headers.get("authorization"):
         raise S3Error("AccessDenied", "this action must be signed; `dfs login --s3` prints your keys")
     signature = evolve(read_signature(request, services.runtime.wall_time(), "sts"), payload=body_digest)

@@ -21,7 +21,7 @@ UNCONDITIONAL = re.compile("policy|signature|x-amz-signature|awsaccesskeyid|x-ig
 
 @frozen
 class Condition:
-    """``operator`` is ``eq`` or ``starts-with``."""
+    """A condition of a POST policy.  ``operator`` is ``eq`` or ``starts-with``."""
 
     operator: str
     field: str
@@ -37,7 +37,9 @@ class Condition:
 
 @frozen
 class FormPolicy:
-    """``expires`` is wall time; ``sizes`` are the least and the most bytes of the file."""
+    """
+    The policy of a POST upload.  ``expires`` is wall time; ``sizes`` are the least and the most bytes of the file.
+    """
 
     expires: float
     conditions: tuple[Condition, ...]
