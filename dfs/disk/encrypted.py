@@ -69,7 +69,7 @@ _scratch = _Scratch()
 
 
 def _length(stored: int) -> int:
-    """The length of a file that has so many bytes on the disk."""
+    """The plaintext length of a file that takes ``stored`` bytes on disk."""
     return max(0, stored - START - BLOCK)
 
 

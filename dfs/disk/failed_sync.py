@@ -28,7 +28,10 @@ UNKNOWN = "unknown"
 
 
 def leave_mark(disk: IDisk, folder: str) -> None:
-    """Make the mark.  If even that fails, only the log says so; a start will hardly get its lock on such a disk."""
+    """
+    Mark a folder as having had a failed sync.  If even that fails, only the log says so; a start will hardly get its
+    lock on such a disk.
+    """
     try:
         disk.open(f"{folder}/{STEM}{disk.boot_id() or UNKNOWN}", create=True).close()
     except DiskError as error:

@@ -212,7 +212,7 @@ class IMachine(Interface):
         """Create a region of shared memory.  Raises DiskError."""
 
     def read_memory(address: str, length: int, offset: int) -> bytes:
-        """A copy of exactly so many bytes.  The address may come from anybody.  Raises DiskError."""
+        """Copy exactly ``length`` bytes from shared memory.  The address may come from anybody.  Raises DiskError."""
 
     def disk_of(server: str) -> IDisk:
         """The file system in which the paths of this chunk server lie."""

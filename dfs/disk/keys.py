@@ -110,7 +110,11 @@ class DiskKeys:
         return sealed_with(sealed) == self.current
 
     def seal(self, purpose: bytes, secret: bytes, entropy: Callable[[int], bytes]) -> bytes:
-        """:param purpose: what the secret is for; it is needed to open it."""
+        """
+        Encrypt a secret under the current disk key.
+
+        :param purpose: what the secret is for; it is needed to open it.
+        """
         head = HEAD + self.current + entropy(SALT)
         return head + _cipher(self.keys[0], head).encrypt(NONCE, secret, head + purpose)
 

@@ -116,7 +116,8 @@ def unseal(key: bytes, stored: bytes) -> bytes:
 
 @implementer(IKeyValueStore)
 class BerkeleyStore:
-    """See the module.  Nobody else has the folder: recovery under a running process would destroy it.
+    """
+    A key-value store on Berkeley DB.  Nobody else has the folder: recovery under a running process would destroy it.
 
     :param cache: bytes of the engine's page cache.
     """
@@ -237,7 +238,7 @@ class BerkeleyStore:
 
     @contextmanager
     def _reading(self) -> Iterator[Any]:
-        """A cursor."""
+        """A context that gives a cursor, and fails the store on an error of the engine."""
         try:
             with closing(self._db.cursor()) as cursor:
                 yield cursor

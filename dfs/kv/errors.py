@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class StoreError(Exception):
-    """The root."""
+    """The base class of the stores' errors."""
 
 
 class StoreFailed(StoreError):

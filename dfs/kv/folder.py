@@ -121,7 +121,10 @@ class IStoreFolder(Protocol):
         """The store in use, made where there is none."""
 
     def begin(self, engine: str | None = None) -> IKeyValueStore:
-        """An empty store beside it, by default of the same engine; a former unfinished one is thrown away."""
+        """
+        Create an empty store beside the one in use, by default of the same engine.  An earlier unfinished one is
+        discarded.
+        """
 
     def switch(self) -> IKeyValueStore:
         """The begun store becomes the one in use, durably; the former is closed and removed after that.

@@ -82,7 +82,8 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
 
 @implementer(IKeyValueStore)
 class SemidbmStore:
-    """See the module.
+    """
+    A key-value store on semidbm.
 
     :param disk: a door to real files: semidbm opens the same path itself.
     """

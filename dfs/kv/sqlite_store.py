@@ -42,7 +42,8 @@ _FAILURES = (DiskError, StoreCorrupt, StoreFailed)
 
 @implementer(IKeyValueStore)
 class SqliteStore:
-    """See the module.
+    """
+    A key-value store on SQLite.
 
     :param cache: the most bytes for each of the two caches.
     """

@@ -51,7 +51,7 @@ PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 
 @frozen
 class WriteOptions:
-    """``folder`` holds the local copies."""
+    """How a mount stores files.  ``folder`` holds the local copies."""
 
     folder: str
     replication: int | None
@@ -164,7 +164,7 @@ class Files:
         return handle
 
     async def empty(self, file: OpenFile) -> None:
-        """O_TRUNC.  A new file that has no bytes yet stays as it is."""
+        """Truncate a file for O_TRUNC.  A new file that has no bytes yet stays as it is."""
         if file.inode.version or file.inode.size:
             await self.truncate(file, 0, UNKNOWN)
             file.is_emptied, file.writers, file.thread = True, set(), None
@@ -284,7 +284,11 @@ class Files:
 
     @asynccontextmanager
     async def _changing(self, file: OpenFile, may_retry: bool = True) -> AsyncIterator[None]:
-        """:param may_retry: the program can repeat the call if the cluster is away."""
+        """
+        A context that locks a file for a change, and turns failures into OSError.
+
+        :param may_retry: the program can repeat the call if the cluster is away.
+        """
         async with self._inodes.locked(file.inode.dentry):
             if file.error:
                 raise refusal(file.error)
@@ -367,7 +371,7 @@ class Files:
                 await self._discard(file)
 
     async def store(self, file: OpenFile, may_retry: bool = True) -> None:
-        """When this returns, the cluster has acknowledged all changes."""
+        """Store a file.  When this returns, the cluster has acknowledged all changes."""
         inode = file.inode
         if not (inode.is_dirty or file.error or inode.dentry.lock.locked):
             return

@@ -271,10 +271,12 @@ class Inodes:
         return serial
 
     def update(self, inode: Inode, info: FileInfo | None) -> None:
-        """Take over what the cluster told of it.
+        """
+        Update an inode from the cluster's FileInfo.
 
         After a change of its own the mount keeps its ctime.  The cluster's is a little later, and ``tar`` or ``git``
-        would take it for a second change."""
+        would take it for a second change.
+        """
         properties = (info.properties if info else None) or Properties()
         if info is not None:
             if inode.told_change_ms not in (None, info.last_change_ms) or properties != inode.properties:

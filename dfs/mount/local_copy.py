@@ -177,4 +177,4 @@ class CopySource:
         """Do nothing: a write to bytes that were already read cancels the upload first."""
 
     def close(self) -> None:
-        """The copy stays."""
+        """Do nothing: the local copy outlives its upload."""

@@ -20,7 +20,10 @@ MOST_LOCKS = 4096  # ranges of one file
 
 @frozen
 class Lock:
-    """:ivar owner: the kernel's number for a process, or for an open file.
+    """
+    An ``fcntl`` or ``flock`` lock.
+
+    :ivar owner: the kernel's number for a process, or for an open file.
     :ivar handle: the open file through which it was taken.
     :ivar last: the last byte, not the one behind it.
     """

@@ -74,7 +74,11 @@ class Namespace:
     async def make(
         self, folder: Inode, part: str, mode: int, owner: tuple[int, int], own: dict[str, str] | None
     ) -> Inode:
-        """:param own: its properties.  With None it is a file that is opened now, and stored when it is closed."""
+        """
+        Create a file, a folder, a link or a special file.
+
+        :param own: its properties.  With None it is a file that is opened now, and stored when it is closed.
+        """
         kind, (uid, gid), now = modes.S_IFMT(mode), owner, time.time_ns()
         name = folder.name_of(part) + "/" * modes.S_ISDIR(mode)
         await self._files.check_writable(name)
@@ -187,7 +191,7 @@ class Namespace:
             folder.edited_at, folder.told_change_ms = self._inodes.reactor.seconds(), None
 
     async def sync_folder(self, folder: Inode) -> None:
-        """Make its names durable: those of new files that are still open are not yet."""
+        """Make a folder's names durable, by storing its new files that are still open."""
         for inode in folder.unstored():
             if inode in self._files.opened:
                 await self._files.store(self._files.opened[inode])

@@ -230,7 +230,7 @@ class Operations:
         return pack("=I4x", len(request.rest))
 
     async def flush(self, request: Request, number: int, owner: int) -> None:
-        """Any ``close`` ends the ``fcntl`` locks of its process on the file."""
+        """Handle a ``close``.  Any ``close`` ends the ``fcntl`` locks of its process on the file."""
         handle = self._handles[number]
         request.needs_fresh_pages = handle.writes
         self._locks.release(request.inode.dentry, lambda lock: lock.owner == owner)

@@ -48,5 +48,5 @@ class Backoff:
         return delay
 
     def reset(self) -> None:
-        """A try succeeded."""
+        """Reset the count after a success."""
         self.failures = 0

@@ -16,13 +16,13 @@ LOOK = 0.025  # seconds between two looks of a claim that waits
 
 @define(eq=False)
 class Claim:
-    """``count`` bytes, until that time at the latest."""
+    """A claim on ``count`` bytes of the budget, which lasts at most until ``until``."""
 
     count: int
     until: float = 0.0
 
     def keep(self, count: int) -> None:
-        """Give back all beyond so many bytes."""
+        """Shrink the claim to at most ``count`` bytes."""
         self.count = min(self.count, count)
 
 

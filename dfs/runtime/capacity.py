@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 def usable_cores(root: Path = Path("/")) -> float:
-    """A quota of CPU time counts as so many cores. Blocks."""
+    """How many cores this process may use, by its affinity and its cgroup's CPU quota.  Blocks."""
     quotas = [*_numbers(root, "", "cpu.max"), *_numbers(root, "cpu", "cpu.cfs_quota_us", "cpu.cfs_period_us")]
     return min([len(os.sched_getaffinity(0)), *(quota / period for quota, period in quotas)])
 

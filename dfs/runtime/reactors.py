@@ -37,7 +37,10 @@ _eventfd_write.argtypes = [ctypes.c_int, ctypes.c_uint64]
 
 
 class Loop:
-    """:ivar current: the reactor whose turn it is, or was last.
+    """
+    The event loop that several reactors share.
+
+    :ivar current: the reactor whose turn it is, or was last.
     :ivar waited: the seconds for which it has had no work so far.
     """
 

@@ -95,7 +95,7 @@ def settings_of(config: type[Any]) -> list[Setting[Any]]:
 
 
 def values_for(config: type[Any], settings: Settings) -> dict[str, Any]:
-    """The arguments for those fields."""
+    """The constructor arguments for the fields of ``config`` that come from settings."""
     taken = (each for each in fields(config) if each.metadata)
     return {each.name: each.metadata["convert"](settings[each.metadata["setting"]]) for each in taken}
 

@@ -368,7 +368,7 @@ class Bucket:
         return Entry(found.get("ContentLength", 0), etag=etag, headers=headers)
 
     async def send(self, operation: str, path: str, body: bytes, **parameters: Any) -> str:
-        """Send an object or a part, which the service compares with its MD5; the ETag."""
+        """Upload an object or a part with its MD5, which the service verifies.  Returns the ETag."""
 
         def send() -> str:
             digest = b64encode(_md5(body).digest()).decode()

@@ -10,7 +10,11 @@ from dfs.sync.bucket import UNSUPPORTED, Bucket
 
 
 class BucketSetting(NamedTuple):
-    """:ivar is_set: judges the answer to ``operation``."""
+    """
+    How to ask an S3 service whether a bucket has a setting.
+
+    :ivar is_set: judges the answer to ``operation``.
+    """
 
     title: str
     operation: str

@@ -62,7 +62,7 @@ Level = dict[str, Entry]
 
 @frozen
 class Change:
-    """``path`` is relative to both folders."""
+    """What a sync does with one path.  ``path`` is relative to both folders."""
 
     action: Literal["copy", "delete", "same"]
     path: str

@@ -40,7 +40,7 @@ class Excludes:
 
 
 def _compile(pattern: str) -> tuple[re.Pattern[str], bool]:
-    """The expression, and whether it is for files too."""
+    """Compile a pattern.  Returns its regular expression, and whether it matches files as well as folders."""
     folders_only = pattern.endswith(("/", "/***"))
     body = pattern.removesuffix("/***").removesuffix("/")
     try:

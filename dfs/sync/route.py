@@ -42,7 +42,7 @@ class Route(ABC):
 
     @abstractmethod
     async def remove(self, change: Change) -> bool:
-        """Delete from the target; whether it is gone.  Raises DFSError or OSError."""
+        """Delete a path from the target.  Returns whether it is gone.  Raises DFSError or OSError."""
 
     async def remove_stored(self, change: Change) -> bool:
         """Delete a file of the cluster, unless it was replaced since the comparison."""

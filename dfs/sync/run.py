@@ -33,7 +33,10 @@ T = TypeVar("T")
 
 
 class Sync:
-    """:param top: stands before the name of each difference, where one call syncs several folders.
+    """
+    Carries out the changes that a comparison finds.
+
+    :param top: stands before the name of each difference, where one call syncs several folders.
     :ivar has_work: the sides differed.
     """
 
@@ -94,7 +97,7 @@ class Sync:
             self._skipped.add(skipped)
 
     async def _copy(self, route: Route, steps: AsyncIterator[Step]) -> bool:
-        """Whether all of it was copied."""
+        """Copy the changes.  Returns whether all succeeded."""
         failed, left = self._failures, list[Swap | Skipped]()
         await route.transfer(self._files(route, steps, left), self._ended, self._show)
         await self._touch()
@@ -126,7 +129,10 @@ class Sync:
                 yield change
 
     async def _swap(self, swap: Swap) -> bool:
-        """Whether its copies were made.  The cluster can hold a file and a folder of one name; a disk cannot."""
+        """
+        Replace a file by a folder, or the reverse.  Returns whether the copies were made.  The cluster can hold a file
+        and a folder of one name; a disk cannot.
+        """
         route, threads = self._route, self._route.runtime.threads
         if not isinstance(route, ToDisk):
             if is_copied := await self._copy(route, swap.copies):

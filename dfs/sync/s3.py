@@ -44,7 +44,11 @@ def part_size(size: int) -> int:
 
 @frozen
 class BucketRoute(FlatRoute):
-    """:ivar counts: how many objects were ``unverified``, and how many ``undated`` by older servers."""
+    """
+    The base of the routes between an S3 bucket and the cluster.
+
+    :ivar counts: how many objects were ``unverified``, and how many ``undated`` by older servers.
+    """
 
     bucket: Bucket
     counts: Counter[str] = Factory(Counter)

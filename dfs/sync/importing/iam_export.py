@@ -41,7 +41,10 @@ class ServiceAccount:
 
 @frozen
 class IamExport:
-    """``gaps`` has the name of a policy, or "" for that of a key, with a sentence on what it has lost."""
+    """
+    The policies, users and service accounts that MinIO exports.  ``gaps`` has the name of a policy, or "" for that of a
+    key, with a sentence on what it has lost.
+    """
 
     policies: tuple[NamedPolicy, ...]
     users: tuple[SourceUser, ...]

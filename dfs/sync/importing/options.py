@@ -50,7 +50,7 @@ class ImportOptions:
 
 
 class ImportObserver(SyncObserver):
-    """``ended`` and ``deleted`` are told of each version."""
+    """Receives the events of an import.  ``ended`` and ``deleted`` are called for each version."""
 
     def tell(self, sentence: str) -> None:
         """What is to be copied, or a change of a setting or of a user."""

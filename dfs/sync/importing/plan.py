@@ -50,7 +50,10 @@ class Plan:
 
 @frozen
 class Planner:
-    """:ivar has_versions, has_locks: of the bucket at the source.
+    """
+    Plans the import of each name's versions.
+
+    :ivar has_versions, has_locks: of the bucket at the source.
     :ivar rules: of expiry, as they are in force here.
     :ivar force: the source wins each conflict.
     """
@@ -145,7 +148,7 @@ class Planner:
         return rule is not None and marker.changed_ms + SLACK_MS >= below.info.created_ms + rule.after_ms
 
     def _expired(self, theirs: Sequence[SourceVersion], now_ms: int) -> set[int]:
-        """The fingerprints of those that the rules erase."""
+        """The fingerprints of the source's versions that the expiry rules erase."""
         name = self.folder + theirs[0].key if theirs else ""
         if not (rules := [rule for rule in self.rules if rule.enabled and name.startswith(rule.prefix)]):
             return set()

@@ -68,7 +68,7 @@ class Setting(ABC, Generic[T]):
     def describe(self, value: T) -> str: ...
 
     def is_implied(self, value: T | None) -> bool:
-        """Whether nobody chose it, so that it yields to what is set here."""
+        """Whether the value is only the source's default, and so yields to what is set here."""
         return False
 
     @property

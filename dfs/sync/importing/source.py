@@ -21,7 +21,11 @@ MAX_VERSIONS = 100_000  # of one key, which are held in memory together
 
 @frozen
 class SourceBucket:
-    """:ivar has_versions: versioning is enabled or suspended."""
+    """
+    A bucket that is being imported.
+
+    :ivar has_versions: versioning is enabled or suspended.
+    """
 
     bucket: Bucket
     has_versions: bool

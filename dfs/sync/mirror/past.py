@@ -33,7 +33,10 @@ SCHEDULES = (
 
 @frozen
 class Past:
-    """:ivar is_kept: None if the keys may not ask.
+    """
+    Whether and how a mirror's target keeps its history.
+
+    :ivar is_kept: None if the keys may not ask.
     :ivar period: the shortest of the schedules that wait for rounds, in seconds, or None.
     """
 

@@ -33,7 +33,10 @@ GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs g
 
 
 class Site(NamedTuple):
-    """Where a place is.  If it is in a dfs cluster, ``cluster`` has the first 16 digits of that cluster's id."""
+    """
+    The location of a mirror's copy.  If it is in a dfs cluster, ``cluster`` has the first 16 digits of that cluster's
+    id.
+    """
 
     cluster: str
     top_folder: str

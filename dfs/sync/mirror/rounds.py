@@ -58,7 +58,10 @@ Paths = Callable[[], AsyncIterator[str]]
 
 
 class Round:
-    """:param retries: also try the owed names again.
+    """
+    One round of a mirror.
+
+    :param retries: also try the owed names again.
     :ivar obstacle: why the round could not finish, apart from ``held`` deletes.
     """
 
