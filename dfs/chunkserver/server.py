@@ -283,7 +283,7 @@ class ChunkServer(Service):
             ) from error
 
     def _founding_pinned(self, founding: bytes) -> None:
-        """Name it in every Hello from now on."""
+        """State this founding id in every Hello from now on."""
         for speaker in (self._factory, self._leader, self._pool):
             if speaker is not None:
                 speaker.identity = evolve(speaker.identity, founding=founding)

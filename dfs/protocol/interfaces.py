@@ -119,7 +119,7 @@ class IOutgoingStream(Interface):
         """Queue a block; the pieces must not change afterwards.  Ignored after the stream failed."""
 
     def end(length: int, sha256: bytes) -> None:
-        """No more blocks."""
+        """End the stream, stating its length and SHA-256."""
 
     def abort(error: DFSError) -> None:
         """Give the stream up, telling the other side why; idempotent; the connection stays usable."""
@@ -189,7 +189,7 @@ class IService(Interface):
         """Called when a connection has completed Hello."""
 
     def disconnected(connection: IConnection) -> None:
-        """It ended."""
+        """Called when a connection has ended."""
 
     def handle(connection: IConnection, request: object) -> Deferred[object]:
         """Answer a request.  Cancelled when the peer cancels, its deadline passes or the connection ends."""

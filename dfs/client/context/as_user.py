@@ -29,7 +29,7 @@ class _UserCaller:
 
 
 def as_user(context: Context, key: str | None) -> Context:
-    """The same context for the user of an access key id or a session token, or with None for a guest."""
+    """A copy of the context that acts as the user of an access key id or session token, or as a guest for None."""
     number, token = (None, b"") if key is None else key_and_token(key)
     caller: Any = _UserCaller(context.caller, number, token)
     session = Session(context.runtime.entropy, caller.cluster_time_ms)

@@ -47,7 +47,10 @@ def person_of(provider: Provider, claims: Claims) -> Person:
 
 
 def values_of(claims: Claims, name: str) -> Iterator[str]:
-    """Those of a list, or the only one.  ``realm_access.roles`` looks into an object."""
+    """
+    The values of a claim, which may be a list or a single value.  A dotted name such as ``realm_access.roles`` selects
+    a nested claim.
+    """
     found = claims.get(name)
     for value in found if isinstance(found, list) else [found]:
         if isinstance(value, str | int) and value != "":
@@ -63,7 +66,10 @@ def _meets(claims: Claims, rule: ClaimRule) -> bool:
 
 
 def _name(provider: Provider, value: str) -> str:
-    """It has no ``/``, since it may name a folder.  Two values never get the same name."""
+    """
+    The user name for a claim's value.  It contains no ``/``, since it may name a folder.  Two values never get the same
+    name.
+    """
     name = f"{provider.name}:{quote(value, safe='@+:', errors='surrogatepass')}"
     if len(name) <= MAX_NAME:
         return name

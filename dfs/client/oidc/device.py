@@ -18,7 +18,8 @@ SLOWER = 5  # seconds that the interval grows by when the provider asks for it
 
 
 async def sign_in(runtime: Runtime, gateway: str, provider: str, show: Callable[[str, str], None]) -> Login:
-    """Raises DFSError.
+    """
+    Sign in through a gateway with the OAuth device flow.  Raises DFSError.
 
     :param provider: its name; "" for the only one.
     :param show: gets the address that the person is to open, and the code to confirm there.

@@ -27,7 +27,7 @@ def is_loopback(url: str) -> bool:
 
 
 def is_address(url: object) -> bool:
-    """Whether it is one of HTTP or HTTPS, without a password or a fragment."""
+    """Whether ``url`` is an HTTP or HTTPS URL without a password or a fragment."""
     if isinstance(url, str) and re.fullmatch(r"https?://[!\"$-~]{1,1000}", url):
         with suppress(ValueError):
             parts = urlsplit(url)
@@ -36,9 +36,11 @@ def is_address(url: object) -> bool:
 
 
 def discovered(provider: Provider) -> Provider:
-    """With its endpoints, its issuer as it writes that, and a scope if it has none.  Blocks.
+    """
+    Complete a provider by OIDC discovery: its endpoints, its exact issuer, and a scope if it has none.  Blocks.
 
-    Raises BadRequest, Unavailable."""
+    Raises BadRequest, Unavailable.
+    """
     issuer = provider.issuer.removesuffix(WELL_KNOWN).rstrip("/")
     if not is_address(issuer) or "?" in issuer or not (issuer.startswith("https:") or is_loopback(issuer)):
         hint = "write it as in https://id.example.com/realms/home; plain http works only on loopback"

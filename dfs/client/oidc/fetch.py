@@ -30,7 +30,7 @@ class Answer:
 
     @property
     def fields(self) -> dict[str, Any]:
-        """Of the JSON object in the body; none if it is anything else."""
+        """The fields of the JSON object in the body.  Empty if the body is anything else."""
         with suppress(ValueError, RecursionError):
             if isinstance(document := json.loads(self.body), dict):
                 return document
@@ -70,7 +70,7 @@ def fetch(
 
 @lru_cache(16)
 def tls_context(authority: str) -> ssl.SSLContext:
-    """Raises ssl.SSLError."""
+    """A TLS context that trusts the PEM ``authority``, or else the system's.  Raises ssl.SSLError."""
     return ssl.create_default_context(cadata=authority or None)
 
 

@@ -45,7 +45,7 @@ def _entry(info: FileInfo) -> Document:
 
 
 async def list_folder(call: Call) -> Document:
-    """One page of one level, or with ``deep`` of all names below, markers too."""
+    """List a page of a folder.  With ``deep`` it has all names below the folder, including markers."""
     folder, is_deep = call.text("folder"), bool(call.text("deep"))
     fs = past.reader(call, folder)
     page = await fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
@@ -77,7 +77,7 @@ async def check_upload(call: Call) -> None:
 
 
 async def upload(call: Call) -> Document:
-    """It gets the ETag and the type that it would get through S3."""
+    """Upload a file, with the ETag and content type that it would get through S3."""
     request, services = call.request, call.services
     if not request.has_length:
         raise HttpError(411, "An upload needs the header Content-Length.")
@@ -184,7 +184,7 @@ async def rename(call: Call) -> Document:
 
 
 async def delete(call: Call) -> None:
-    """Only the versions that the user saw."""
+    """Delete files, but only in the versions that the user saw."""
 
     async def one(name: str, version: int) -> None:
         with suppress(FileNotFound):
@@ -194,12 +194,12 @@ async def delete(call: Call) -> None:
 
 
 async def remove_bucket(call: Call) -> None:
-    """After its files were deleted, as `dfs rm -r` does."""
+    """Remove a bucket after its files were deleted, as `dfs rm -r` does."""
     await call.fs.folders.remove_emptied(call.text("folder"))
 
 
 async def restore_bucket(call: Call) -> None:
-    """After its files were restored, it gets the settings back that it lost since the moment."""
+    """Restore the settings that a bucket has lost since a moment, after its files were restored."""
     folder = call.text("folder")
     moment = past.moment_of(call.text("moment"), folder)
     result = await call.fs.history.undo(folder, moment, partial=True, differences=(), settings=True)

@@ -98,7 +98,7 @@ class Reporter:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 
     async def _record_space(self, monitor: Monitor) -> None:
-        """Raises DFSError, as it does until all metadata servers are upgraded."""
+        """Record the used space once an hour.  Raises DFSError, as it does until all metadata servers are upgraded."""
         runtime = self._services.runtime
         hour = int(runtime.wall_time() // 3600)
         if hour == self._sampled_hour or runtime.reactor.seconds() < self._next_sample:

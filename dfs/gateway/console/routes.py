@@ -119,7 +119,7 @@ def is_for_console(request: Request) -> bool:
 
 
 def needs_first_gateway(request: Request) -> bool:
-    """Of the console's requests, those that depend on what a process remembers: tickets, and what was last seen."""
+    """Whether a console request depends on the first gateway's memory: its tickets, and what it last saw."""
     return request.path.startswith(PAGES) and f"{request.method} {request.path.removeprefix(API)}" not in CALLS
 
 
@@ -244,7 +244,10 @@ class Console:
 
 
 def _without_names(found: Health, mirrors: set[str]) -> Health:
-    """Only these mirrors are named; the problems of others still count.  An alarm of another release may name one."""
+    """
+    Blank the names of all mirrors but ``mirrors`` in a health report.  Their problems still count.  An alarm of another
+    release may name one.
+    """
     problems = (
         evolve(each, subject="") if each.kind in NAMING and each.subject not in mirrors else each
         for each in found.problems

@@ -92,7 +92,7 @@ def _is_sound(disk: Disk) -> bool:
 
 
 def _any_is_sound(disks: Collection[Disk]) -> bool:
-    """True without disks too: they were removed from the cluster."""
+    """Whether any of the disks is sound, or none is left in the cluster."""
     return not disks or any(map(_is_sound, disks))
 
 

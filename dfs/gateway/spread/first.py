@@ -143,7 +143,7 @@ class First:
         serve_queue(further.queue[1], self._http, self._certificate.context if self._certificate else None)
 
     def _lose(self, row: int, further: _Further) -> None:
-        """It has ended.  `dfs serve` starts it again, because it is still wanted."""
+        """Drop a further gateway that has ended.  `dfs serve` starts it again, because it is still wanted."""
         if self._further.get(row) is further:
             self._part(row)
 

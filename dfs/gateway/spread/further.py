@@ -25,7 +25,8 @@ def _first_is_away(*_: object) -> Response:
 
 
 class Further:
-    """It is also the reactor's reader of its queue.
+    """
+    The part of a further gateway that takes connections from the first.  The reactor reads its queue through it.
 
     :param waited: see :class:`~dfs.gateway.spread.link.Gauge`.
     """
@@ -41,7 +42,10 @@ class Further:
         self._questions: dict[int, Deferred[Response]] = {}  # at most one for each connection
 
     def start(self) -> None:
-        """If the lobby is full, the first gateway hangs; then this one has nothing to do."""
+        """
+        Introduce this process to the first gateway.  If the lobby is full, the first gateway hangs; then this one has
+        nothing to do.
+        """
         ledger = self._http.memory.ledger
         ours, theirs = socket.socketpair()
         entrance, self._queue = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -53,12 +57,12 @@ class Further:
         self._reactor.addReader(self)
 
     def stop_taking(self) -> None:
-        """Without reports the first gateway takes back what is in the queue."""
+        """Stop taking connections.  Without reports the first gateway takes back what is in the queue."""
         self._reactor.removeReader(self)
         self._queue.close()
 
     def stop(self) -> None:
-        """After its last request."""
+        """Send a final report and close the link, after the last request."""
         if self._is_linked:
             self._report()
             transport: Any = self._link.transport
@@ -68,7 +72,7 @@ class Further:
         self._unreported.append(exchange)
 
     async def ask_first(self, request: Request, max_body: int = MAX_BODY) -> Response:
-        """Its response.  Raises HttpError."""
+        """Forward a request to the first gateway, and return its response.  Raises HttpError."""
         body = await request.read(max_body) if request.length != 0 else b""
         if not self._is_linked:
             return _first_is_away()

@@ -28,7 +28,7 @@ class Directory:
         self._watching: Deferred[None] | None = None
 
     async def issuers(self) -> dict[str, Issuer]:
-        """By name, as the cluster has them now."""
+        """The issuers of the cluster's current providers, by name."""
         registrations = await (await self._services.client()).providers.registrations()
         former = {each.registration: each for each in self._issuers.values()}
         self._issuers = {

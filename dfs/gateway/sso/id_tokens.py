@@ -27,11 +27,11 @@ class BadToken(PermissionDenied):
 
 
 class ExpiredToken(BadToken):
-    """It was good once."""
+    """An ID token has expired."""
 
 
 class UnknownSigner(BadToken):
-    """None of the known keys has signed it.  The provider may have a new one."""
+    """None of the provider's known keys has signed the token.  The provider may have a new one."""
 
 
 def addressee(token: str, providers: Sequence[Provider]) -> Provider:
@@ -88,7 +88,7 @@ def _fits(key: PublicKey, header: dict[str, Any]) -> bool:
 
 
 def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Its header and claims."""
+    """A token's header and claims, without checking its signature."""
     import jwt
 
     if len(token) > MAX_LENGTH:

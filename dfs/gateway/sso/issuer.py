@@ -45,12 +45,12 @@ class Issuer:
         self._is_stopped = False
 
     def stop(self) -> None:
-        """It does not wait for a call that is under way."""
+        """Stop the issuer's thread, without waiting for a call in progress."""
         self._is_stopped = True
         _ = self._lane.stop()
 
     async def claims_of(self, token: str) -> Claims:
-        """Raises BadToken too."""
+        """Verify an ID token and return its claims, fetching the provider's keys if needed.  Raises BadToken too."""
         if self._seconds() - self._tried < KEYS_FRESH:
             try:
                 return await self._verified(token)
@@ -70,7 +70,10 @@ class Issuer:
         return claims
 
     async def fetch_keys(self) -> None:
-        """All who wait share the next fetch.  A failure is kept in ``failure``, and not raised."""
+        """
+        Fetch the provider's signing keys.  Concurrent callers share one fetch.  A failure is kept in ``failure``, and
+        not raised.
+        """
         seen = self._fetches
 
         async def unless_done() -> None:

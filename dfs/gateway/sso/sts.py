@@ -55,7 +55,7 @@ Parameters = Mapping[str, str]
 
 
 def is_for_sts(request: Request) -> bool:
-    """Of the requests to the path ``/``."""
+    """Whether a request to the path ``/`` is an STS call."""
     return request.method == "POST" or (request.method == "GET" and "Action" in request.query)
 
 
@@ -118,7 +118,7 @@ async def _identity(fs: Client) -> dict[str, Any]:
 
 
 def _parameters(request: Request, body: bytes) -> Parameters:
-    """Of the query and of the form.  Raises S3Error."""
+    """The parameters of the query and the form together.  Raises S3Error."""
     try:
         given = request.query | parse_query(body.decode())
     except UnicodeError:

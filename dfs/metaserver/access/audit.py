@@ -141,7 +141,7 @@ def describe(row: Rights, request: Any, outcome: object) -> Line:
 
 
 def describe_temporary(token: bytes) -> Line:
-    """Who uses a temporary key."""
+    """The audit log's fields for the user of a temporary key.  Empty if the token is malformed."""
     try:
         key = session_tokens.read(token)
     except PermissionDenied:

@@ -66,8 +66,10 @@ class Guard:
         self.guests = GuestList()
 
     def secret(self, claim: Claim, token: bytes = b"") -> bytes:
-        """For Hello: what a client has to prove.  Raises PermissionDenied; NotLeader or Unavailable where the key may
-        be newer than this member's memory."""
+        """
+        The secret that a client must prove in Hello.  Raises PermissionDenied; NotLeader or Unavailable where the key
+        may be newer than this member's memory.
+        """
         accounts = self._services.machine.accounts
         user = accounts.holder(claim.key) if claim.key in accounts.by_key else self._keys.find(claim.key)
         if user is None and claim.key not in accounts.revoked:
@@ -140,7 +142,7 @@ class Guard:
                 raise
 
     async def _check(self, caller: Caller, row: Rights, request: object) -> tuple[User, object]:
-        """Who asks, and the request as the handler is to get it.  Raises PermissionDenied."""
+        """Authorise a request.  Returns the user, and the request to pass to the handler.  Raises PermissionDenied."""
         user = self._user(caller)
         if row.login and None in (caller.key, (caller.gateway or caller).key):
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
@@ -171,7 +173,7 @@ class Guard:
         return evolve(user, rules=(*user.rules, *granted.values())) if granted else user, request
 
     def _user(self, caller: Caller) -> User:
-        """Raises PermissionDenied."""
+        """The user on whose behalf the caller acts.  Raises PermissionDenied."""
         if caller.token:
             user = self._temporary.owner(caller.token, GRACE_MS if caller.gateway else 0)
         elif caller.key == ANONYMOUS:
@@ -219,7 +221,7 @@ def _check_rank(user: User, rank: Rank) -> None:
 
 
 def _permits(user: User, request: object, need: Need) -> bool:
-    """For a user with policies."""
+    """Whether the policies or the rules of a user satisfy a need."""
     return actions.permits(user, request, need) or _has(User(user.name, user.rules, gateway=user.gateway), need)
 
 
@@ -248,7 +250,10 @@ def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
 
 
 def _visible(answer: object, user: User) -> object:
-    """Without the names that the user may not see.  Listings by name never read them (tables.visible.within)."""
+    """
+    A copy of the answer without the names that the user may not see.  Listings by name never read them
+    (tables.visible.within).
+    """
     match answer:
         case m.TrashPage(files=files):
             return evolve(answer, files=tuple(file for file in files if user.may(Right.LIST, file.info.name)))
@@ -265,8 +270,11 @@ def _unnamed(extent: m.Extent) -> m.Extent:
 
 
 def _without(request: Any, unknown: set[int]) -> Any:
-    """With 0, which no file has, for the ids that had no name to check.  A file may get such an id before the handler
-    runs; this way the handler says that there is none, or repeats the answer that it gave to the operation before."""
+    """
+    A copy of the request in which the ids that had no name to check are 0, which no file has.  A file may get such an
+    id before the handler runs; this way the handler says that there is none, or repeats the answer that it gave to the
+    operation before.
+    """
     if hasattr(request, "request"):
         return evolve(request, request=_without(request.request, unknown))
     if isinstance(request, m.CommitShards):

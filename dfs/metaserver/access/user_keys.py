@@ -31,7 +31,7 @@ class UserKeys:
         return None if found is None else found[0]
 
     def owner(self, number: int) -> User:
-        """With the rights that this key has.  Raises PermissionDenied."""
+        """The user of a key, limited to the key's rights.  Raises PermissionDenied."""
         user = self.find(number) if number < FIRST_USER_KEY else self._services.machine.accounts.holder(number)
         if user is None:
             if (known := self.find(number)) is not None:
@@ -46,7 +46,7 @@ class UserKeys:
         return user
 
     def login(self, number: int) -> Login:
-        """Raises PermissionDenied."""
+        """The login for a key number, with its secret.  Raises PermissionDenied."""
         user, cluster = self.owner(number), self._services.config.cluster_id
         found = self._services.machine.accounts.by_key.get(number)
         if found is None:

@@ -78,7 +78,7 @@ class CreateUpload:
 
 @frozen
 class ResumeUpload:
-    """Raises the epoch; placements are proposed for the first indexes that are not committed."""
+    """Resume an upload under a new epoch.  ``placements`` are proposed for its first uncommitted chunks."""
 
     operation: Operation
     file_id: U64
@@ -125,7 +125,7 @@ class ExpireUpload:
 
 @frozen
 class LowerQuorum:
-    """So many disks have died since the upload began that its write quorum cannot be met."""
+    """Lower an upload's write quorum, because too many disks have died since it began."""
 
     file_id: U64
     quorum: U8
@@ -149,7 +149,7 @@ class CreateUploads:
 
 @frozen
 class CommitFiles:
-    """Each is judged alone, like a CommitFile."""
+    """Commit several files.  Each succeeds or fails independently, like a CommitFile."""
 
     operation: Operation
     wall_ms: U64
@@ -158,7 +158,7 @@ class CommitFiles:
 
 @frozen
 class FinishUploads:
-    """Each is judged alone, as by CommitChunks; the commit of an upload's only chunk is the commit of its file."""
+    """Commit chunks independently, as CommitChunks does.  Committing an upload's only chunk also commits its file."""
 
     wall_ms: U64
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_TOGETHER)]
@@ -196,7 +196,7 @@ class ReservedUpload:
 
 @frozen
 class CreateFiles(FinishUploads):
-    """The same where some of the uploads are not in the tables yet."""
+    """Like FinishUploads, when some uploads have reserved ids and are not in the tables yet."""
 
     reserved: Annotated[tuple[ReservedUpload, ...], AtMost(MAX_TOGETHER)]
 
@@ -335,22 +335,24 @@ class BeginHistory:
 
 @frozen
 class DrainNode:
-    """Its replicas count for nothing but as sources from now on; nothing new goes there."""
+    """Begin to drain a chunk server.  It gets no new replicas, and its own serve only as sources."""
 
     node: U32
 
 
 @frozen
 class UndrainNode:
-    """It stays, whatever was wished before."""
+    """Cancel the drain of a chunk server, so that it stays in the cluster."""
 
     node: U32
 
 
 @frozen
 class NodeDrained:
-    """Whoever looked at the tables from log index ``since`` on found every chunk of the node whole elsewhere.  Refused
-    where something was recorded or lost meanwhile: then it is looked at again."""
+    """
+    Mark a node as drained: a scan begun at log index ``since`` found all its chunks fully replicated elsewhere.  This
+    is refused if replicas were recorded or lost meanwhile, and the scan is then repeated.
+    """
 
     node: U32
     since: U64
@@ -358,7 +360,7 @@ class NodeDrained:
 
 @frozen
 class BeginMaintenance:
-    """It may be silent until ``until_ms`` (cluster time) and is not taken for dead."""
+    """Let a chunk server be silent until ``until_ms`` of cluster time without being declared dead."""
 
     node: U32
     until_ms: U64
@@ -485,7 +487,7 @@ class ForgetReplicas:
 
 @frozen
 class ForgetNode:
-    """Of a node that holds nothing any more there is no record."""
+    """Delete the record of a chunk server that holds nothing any more."""
 
     node: U32
 
@@ -504,7 +506,7 @@ class Retirement:
 
 @frozen
 class RetireReplicas:
-    """Each is judged alone; answered with Retired."""
+    """Retire replicas, each independently.  The answer is Retired."""
 
     retirements: Annotated[tuple[Retirement, ...], AtMost(MAX_MOVES)]
 
@@ -540,7 +542,7 @@ class TrimmedReplicas:
 
 @frozen
 class NoteEvent:
-    """For the log of events: what a leader did, summed up.  ``node`` 0: none."""
+    """Add a summary of the leader's work to the event log.  ``node`` 0: none."""
 
     kind: U8
     node: U32
@@ -625,8 +627,10 @@ class ExpireFiles:
 
 @frozen
 class OldVersion:
-    """``changed_ms`` tells one null version from the next.  If it is too old by a rule with a filter, ``rule`` is the
-    index of that rule."""
+    """
+    A noncurrent version that is due to expire.  ``changed_ms`` tells one null version from the next.  If it is too old
+    by a rule with a filter, ``rule`` is the index of that rule.
+    """
 
     name: Name
     version_id: U64

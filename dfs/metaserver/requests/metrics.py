@@ -79,7 +79,7 @@ class MetricsRequests:
         return has_left or silence >= GATEWAY_MEMORY
 
     def gateways(self) -> tuple[GatewayInfo, ...]:
-        """Those that reported during this leadership.  It also brings their alarms up to date."""
+        """The gateways that have reported during this leadership.  It also brings their alarms up to date."""
         now, leader = self._services.seconds(), self._leader()
         if leader is not self._heard_by:
             self._heard_by, self._gateways = leader, {}

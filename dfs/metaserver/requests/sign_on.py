@@ -51,7 +51,7 @@ class SignOnRequests:
         return await self._services.database.propose(request, m.Done)
 
     async def temporary_key(self, request: m.GetTemporaryKey, user: m.User) -> m.IssuedKey:
-        """It expires no later than the key that asks."""
+        """Issue a temporary key, which expires no later than the caller's key."""
         await self._leading().feature_level.require(LEVEL)
         accounts = await self._accounts()
         key = self._new(request.key, user.name, request.wish, MAX_LIFETIME_MS)
@@ -85,10 +85,10 @@ class SignOnRequests:
         return TemporaryKey(number, parent, user, expires_ms, Reach.FILES, wish.label, policy)
 
     def _issue(self, key: TemporaryKey) -> m.IssuedKey:
-        """Raises PermissionDenied for a key that would not work."""
+        """Sign a temporary key.  Raises PermissionDenied for a key that would not work."""
         token = session_tokens.sign(key, self._keys.login(key.parent).secret)
         return m.IssuedKey(token, self._temporary.login(token).secret)
 
     async def _accounts(self) -> Accounts:
-        """As new as this call."""
+        """The accounts, by a linearizable read."""
         return await self._services.database.read(lambda _: self._services.machine.accounts)

@@ -119,7 +119,10 @@ class UserRequests:
         )
 
     async def check_signature(self, request: m.CheckSignature) -> m.SignatureChecked:
-        """Only yes or no: a gateway can check links and forms of Signature Version 2, but cannot make them."""
+        """
+        Verify a Version 2 signature.  The answer is only yes or no, so a gateway can check signatures but not make
+        them.
+        """
         await self._accounts()
         number, secret = self._s3_secret(request.access_key, request.token, request.even_disabled)
         expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
@@ -139,5 +142,5 @@ class UserRequests:
         return self._keys.s3_secret(access_key, even_disabled)
 
     async def _accounts(self) -> Accounts:
-        """As new as this call."""
+        """The accounts, by a linearizable read."""
         return await self._database.read(lambda _: self._services.machine.accounts)

@@ -19,7 +19,7 @@ ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter)
 
 @frozen(eq=False)
 class Accounts:
-    """Never changed, so any thread may read it: the state machine replaces it when a command changed a record."""
+    """An immutable view of all accounts, which any thread may read.  The state machine replaces it after a change."""
 
     protected: bool
     revoked: tuple[int, ...]
@@ -31,7 +31,7 @@ class Accounts:
     _holders: dict[int, User] = field(factory=dict, init=False)
 
     def user(self, name: str) -> User:
-        """With the rights of the attached policies."""
+        """A user, with the rights of the attached policies."""
         account = self.by_name[name]
         return with_policies(account.user, [self.policies[each] for each in account.terms.policies])
 
@@ -48,7 +48,7 @@ class Accounts:
         return self._holders[number]
 
     def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:
-        """By name, each with its key."""
+        """The identity providers by name, each with its key."""
         return {each.provider.name: (each.provider, each.keys[0]) for each in self.by_name.values() if each.provider}
 
     @property

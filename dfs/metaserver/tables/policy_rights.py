@@ -24,7 +24,7 @@ def with_policies(user: User, policies: Sequence[NamedPolicy]) -> User:
 
 
 def narrowed(user: User, policy: NamedPolicy) -> User:
-    """Only what both the user and the policy allow."""
+    """A copy of the user with only the rights that the policy allows too."""
     limit = with_policies(User(user.name), [policy])
     if limit.admin:
         return user

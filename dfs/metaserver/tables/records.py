@@ -251,7 +251,7 @@ class DueRecord:
 
 @frozen
 class RemovalRecord:
-    """All that was set for a top folder when it was removed."""
+    """The settings that a top folder had when it was removed."""
 
     folder: Name
     settings: FolderSettings
@@ -361,7 +361,8 @@ class CensusRecord:
 
 @frozen
 class WalkRecord:
-    """Where a walk goes on, whoever leads.
+    """
+    The saved position of a walk, from which any leader continues.
 
     :ivar asked: the last log entry that made it begin anew.
     :ivar due_ms: the cluster time at which the next one begins by itself.
@@ -521,8 +522,10 @@ class NodeRecord:
         return self.address.rpartition(":")[0]
 
     def counted(self, chunks: int, length: int, number: int) -> NodeRecord:
-        """With so many replicas and bytes more, one of them under ``number``.  Once for each replica, so by the
-        constructor: ``evolve`` takes three times as long."""
+        """
+        A copy with ``chunks`` more replicas and ``length`` more bytes; ``number`` may raise ``highest``.  This runs for
+        every replica, so it avoids ``evolve``, which takes three times as long.
+        """
         return NodeRecord(
             self.name,
             self.address,
@@ -669,8 +672,11 @@ class EventRecord:
 
 @frozen
 class EventsAndBalance:
-    """One record.  ``first`` and ``next`` are sequences of events; ``loss`` is the last log index at which a node died
-    or began to leave; then what is to be done about balance, and above which difference in per mille."""
+    """
+    The single record of the event log's bounds and the state of rebalancing.  ``first`` and ``next`` are sequences of
+    events; ``loss`` is the last log index at which a node died or began to leave; then what is to be done about
+    balance, and above which difference in per mille.
+    """
 
     first: U64 = 1
     next: U64 = 1
@@ -706,7 +712,10 @@ class AccountRecord:
 
 @frozen
 class AccessRecord:
-    """One record; a cluster without it is open.  ``revoked``: the keys that ended last, for chunk servers."""
+    """
+    The single record of access control.  A cluster without it is open.  ``revoked``: the keys that ended last, for
+    chunk servers.
+    """
 
     protected: bool = False
     users: U32 = 0
@@ -753,7 +762,7 @@ class Head:
     marked_bytes: Annotated[U64, Since(6)] = 0  # of the files that may wait for their conversion
 
     def copied(self) -> Head:
-        """As it is now; once for each command, so without ``copy``, which takes ten times as long."""
+        """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""
         return Head(*_head_values(self))
 
 

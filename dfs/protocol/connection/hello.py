@@ -393,7 +393,7 @@ class Handshake:
         return self._keys
 
     def _first_key(self) -> bytes:
-        """The only one that releases before Noise can hold."""
+        """Cluster key 0, the only key that releases before Noise can hold."""
         key = self._ring().secrets.get(0)
         if key is None:
             raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the current key file")

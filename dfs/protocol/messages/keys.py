@@ -45,7 +45,7 @@ class Claim:
 
 @record
 class GetTicket:
-    """For the login and session of this connection."""
+    """Request a ticket for the login and session of this connection."""
 
 
 @frozen
@@ -62,7 +62,10 @@ class Ticket:
 
 @record
 class GetProtection:
-    """From a chunk server that could not register, and so sends no heartbeats: it serves reads all the same."""
+    """
+    Ask whether the cluster is protected.  A chunk server that could not register needs this, because it serves reads
+    but sends no heartbeats.
+    """
 
 
 @record

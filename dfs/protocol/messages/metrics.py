@@ -22,7 +22,10 @@ Word = Annotated[str, Text(64)]
 
 @record
 class Histogram:
-    """``counts`` has one number for each of BOUNDS and one for the rest; they are not cumulative."""
+    """
+    The durations of one operation.  ``counts`` has one number for each of BOUNDS and one for the rest; they are not
+    cumulative.
+    """
 
     operation: Word
     counts: Annotated[tuple[U64, ...], AtMost(len(BOUNDS) + 1)]
@@ -87,7 +90,7 @@ class GetMetrics:
 
 @record
 class MetaMetrics:
-    """``gateways``: those that reported to this server in the last seconds."""
+    """A metadata server's own metrics, and those of the gateways that recently reported to it."""
 
     own: Metrics
     gateways: Annotated[tuple[ReportGateway, ...], AtMost(MAX_GATEWAYS)]

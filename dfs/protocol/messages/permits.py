@@ -103,7 +103,7 @@ _OF_RIGHTS = {
 
 
 def actions_of(rights: int) -> int:
-    """All that a rule with these rights allows."""
+    """The actions that a rule with these rights allows."""
     found = 0
     for needed, actions in _OF_RIGHTS.items():
         found |= actions if rights & needed == needed else 0
@@ -119,7 +119,7 @@ class Permit:
 
 
 def joined(permits: Iterable[Permit]) -> tuple[Permit, ...]:
-    """One for each prefix that has an action, in the order of the prefixes."""
+    """Merge permits into one for each prefix, sorted by prefix.  Those without actions are dropped."""
     actions: dict[str, int] = {}
     for permit in permits:
         actions[permit.prefix] = actions.get(permit.prefix, 0) | int(permit.actions)
@@ -140,7 +140,7 @@ class NamedPolicy:
     origin: Origin = ""
 
     def for_user(self, name: str) -> NamedPolicy:
-        """With this name in place of OWN_NAME, and without its text."""
+        """A copy of the policy with ``name`` in place of OWN_NAME, and without its text."""
         allowed, denied = (
             joined(Permit(each.prefix.replace(OWN_NAME, name), each.actions) for each in permits)
             for permits in (self.allowed, self.denied)
@@ -185,13 +185,13 @@ class SetNamedPolicy:
 
 @record
 class ListNamedPolicies:
-    """Those whose names come ``after`` this one."""
+    """List the policies whose names sort after ``after``."""
 
     after: PolicyName
 
 
 @record
 class NamedPolicyPage:
-    """In the order of names; an empty page is the end."""
+    """A page of policies, sorted by name.  An empty page is the end."""
 
     policies: Annotated[tuple[NamedPolicy, ...], AtMost(POLICY_PAGE)]

@@ -69,7 +69,8 @@ def _as_tuple(answers: Answers) -> tuple[type[Any], ...]:
 
 @frozen
 class Entry:
-    """One row.  An answer has only its class.
+    """
+    A row of the message table.  An answer has only its class.
 
     :ivar purpose: the kind of connection that carries the request; None for any.
     :ivar rights: what a user needs to ask a metadata server for it.

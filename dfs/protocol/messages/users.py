@@ -173,7 +173,7 @@ class Account:
 
 @record
 class GetAccess:
-    """Who am I here?  Any member answers, to guests too."""
+    """Ask for the caller's user and rights.  Any member answers, to guests too."""
 
 
 @record
@@ -185,14 +185,14 @@ class Access:
 
 @record
 class ListUsers:
-    """Those whose names come ``after`` this one."""
+    """List the users whose names sort after ``after``."""
 
     after: UserName
 
 
 @record
 class AccountPage:
-    """In the order of names; an empty page is the end."""
+    """A page of accounts, sorted by name.  An empty page is the end."""
 
     accounts: Annotated[tuple[Account, ...], AtMost(MAX_ACCOUNTS)]
 

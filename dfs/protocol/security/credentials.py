@@ -32,8 +32,10 @@ class Credential:
 
 @lru_cache(1024)  # for each answer of metadata
 def session_of(user: str, incarnation: bytes) -> bytes:
-    """One client of one user, over all its connections and tickets.  The client chooses the incarnation, but cannot
-    reach another user's session by that."""
+    """
+    The session id of one client of one user, which is the same for all its connections and tickets.  The client chooses
+    the incarnation, but cannot reach another user's session by that.
+    """
     return hashlib.sha256(incarnation + user.encode()).digest()[:16]
 
 

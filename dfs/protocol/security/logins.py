@@ -51,14 +51,14 @@ class Login:
     token: bytes = field(default=b"", repr=False)
 
     def line(self) -> str:
-        """For `dfs login` and DFS_LOGIN.  It holds the secret."""
+        """The login as one line, for `dfs login` and DFS_LOGIN.  It holds the secret."""
         user, key = self.session_token or self.user, _KEY.pack(self.cluster, self.key, self.secret)
         text = base64.b32encode(key + hashlib.sha256(user.encode() + key).digest()[:4]).decode().lower()
         return f"login1:{user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
 
     @classmethod
     def parse(cls, line: str) -> Login:
-        """Raises ValueError, which does not repeat the line."""
+        """Parse the text of a login.  Raises ValueError, which does not repeat the line."""
         if found := _LINE.fullmatch(line.strip()):
             cluster, key, secret = _KEY.unpack_from(base64.b32decode(found[2].upper()))
             login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
@@ -76,7 +76,7 @@ class Login:
 
     @property
     def session_token(self) -> str:
-        """For S3 clients; "" for a lasting key."""
+        """The session token for S3 clients, or "" unless the key is temporary."""
         return session_tokens.as_text(self.token) if self.token else ""
 
     @property
@@ -86,11 +86,11 @@ class Login:
 
     @property
     def secret_access_key(self) -> str:
-        """For S3 clients.  The login's secret does not follow from it."""
+        """The secret key for S3 clients.  The login's own secret cannot be derived from it."""
         return hmac.digest(self.secret, b"dfs s3 secret 1", "sha256")[:20].hex()
 
     def signing_key(self, day: str, region: str, service: str = "s3") -> bytes:
-        """Of AWS Signature Version 4; ``day`` as in 20261231."""
+        """The signing key of AWS Signature Version 4.  ``day`` is written as 20261231."""
         return signing_key(self.secret_access_key, day, region, service)
 
 
@@ -108,12 +108,12 @@ def access_key_id(key: int) -> str:
 
 
 def is_chosen(access_key: str) -> bool:
-    """Whether it is an id that a user may choose.  Those that the cluster gives are not."""
+    """Whether a user may choose this access key id.  The form of the cluster's own ids is reserved."""
     return bool(_CHOSEN.fullmatch(access_key)) and not _GIVEN.fullmatch(access_key)
 
 
 def check_chosen(key: ChosenKey) -> None:
-    """Raises BadRequest, which does not repeat the secret."""
+    """Validate the S3 keys that a user chose.  Raises BadRequest, which does not repeat the secret."""
     if not is_chosen(key.access_key) or session_tokens.ID.fullmatch(key.access_key):
         hint = f"use 3 to {MAX_CHOSEN} letters, digits and . _ @ + -, but not the form of the ids that dfs gives"
         raise BadRequest(f"{key.access_key[:MAX_CHOSEN]!r} cannot be an access key", hint)
@@ -122,7 +122,7 @@ def check_chosen(key: ChosenKey) -> None:
 
 
 def key_number(access_key: str) -> int:
-    """Raises PermissionDenied."""
+    """The key number in an access key id that dfs issued.  Raises PermissionDenied."""
     if not _GIVEN.fullmatch(access_key):
         raise PermissionDenied("permission denied: this is not a dfs access key id", "`dfs login --s3` prints yours")
     return int(access_key[3:], 16)
@@ -137,7 +137,8 @@ def key_and_token(key: str) -> tuple[int, bytes]:
 
 
 def admin_login(cluster_key: bytes, number: int | None = None) -> Login:
-    """Whoever has the cluster's key can log in as admin.  The cluster's key does not follow from the login.
+    """
+    Derive the admin's login from the cluster key.  The key cannot be derived from the login.
 
     :param number: of a key in the ring; by default the current one.
     """

@@ -78,20 +78,20 @@ def read(token: bytes) -> TemporaryKey:
 
 
 def secret_of(token: bytes, parent_secret: bytes) -> bytes:
-    """Raises PermissionDenied."""
+    """Verify a session token, and derive its secret.  Raises PermissionDenied."""
     if not hmac.compare_digest(_mac(token[:-MAC_LENGTH], parent_secret), token[-MAC_LENGTH:]):
         raise _not_valid()
     return hmac.digest(parent_secret, b"dfs temporary key 1" + token, "sha256")
 
 
 def as_text(token: bytes) -> str:
-    """It needs no quoting in an address, a cookie or a shell."""
+    """Encode a token as text that needs no quoting in a URL, a cookie or a shell."""
     return TEXT_PREFIX + base64.b32encode(token).decode().rstrip("=").lower()
 
 
 @lru_cache(256)
 def from_text(text: str) -> bytes:
-    """Raises PermissionDenied."""
+    """Decode the text of a session token.  Raises PermissionDenied."""
     digits = text.removeprefix(TEXT_PREFIX)
     if TEXT.fullmatch(text) and len(digits) % 8 not in (1, 3, 6):
         token = base64.b32decode(digits + "=" * (-len(digits) % 8), casefold=True)

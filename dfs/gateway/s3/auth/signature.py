@@ -72,7 +72,10 @@ def _quoted(parameter: tuple[str, str]) -> tuple[str, str]:
 
 
 def _canonical_queries(parameters: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """As Amazon sorts them.  Then, where it differs, as MinIO's clients do: the values of one name keep their order."""
+    """
+    Yield the canonical query string as Amazon sorts it.  Then, where it differs, as MinIO's clients do: the values of
+    one name keep their order.
+    """
     pairs = [_quoted(each) for each in parameters if each[0] != "X-Amz-Signature"]
     yield "&".join(map("=".join, usual := sorted(pairs)))
     if (other := sorted(pairs, key=lambda pair: pair[0])) != usual:
@@ -131,7 +134,7 @@ def read_form_signature(fields: Mapping[str, str]) -> Signature:
 
 
 def verify_form(policy: str, signature: Signature, key: bytes) -> None:
-    """Raises S3Error."""
+    """Verify the signature of a form's policy.  Raises S3Error."""
     if not _same(hmac.digest(key, policy.encode(), "sha256").hex(), signature.value):
         raise S3Error(
             "SignatureDoesNotMatch", "the signature of the form's policy does not match: check the secret key"
@@ -140,7 +143,7 @@ def verify_form(policy: str, signature: Signature, key: bytes) -> None:
 
 @lru_cache(8)
 def _read_date(date: str) -> tuple[float, str]:
-    """In seconds, and as X-Amz-Date has it."""
+    """Parse a request's date.  Returns it in seconds, and in the format of X-Amz-Date."""
     try:
         seconds = (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
     except (ValueError, OverflowError):
@@ -161,7 +164,10 @@ def _check_time(signed_at: float, now: float, expires: str | None) -> None:
 
 
 def verify(request: Request, signature: Signature, key: bytes, external_url: str = "") -> None:
-    """Raises S3Error, which shows the canonical request, so that a user can find what a proxy changed."""
+    """
+    Verify a Version 4 signature.  Raises S3Error, which shows the canonical request, so that a user can find what a
+    proxy changed.
+    """
     tried = []
     for host, path in _addresses(request, external_url):
         headers = {"expect": "100-continue", **request.headers, "host": host}  # proxies drop Expect

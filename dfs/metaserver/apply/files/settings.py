@@ -98,7 +98,7 @@ def _rules(state: Transaction, folder: str) -> Expiry:
 
 
 def _moved(given: RemovalRecord, target: str) -> Expiry:
-    """Its rules of expiry as they would be in the target."""
+    """A folder's expiry rules, with their prefixes moved to ``target``."""
     former = given.expiry.expiry.rules if given.expiry else ()
     rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(given.folder)) for rule in former]
     return Expiry(tuple(rule for rule in rules if len(rule.prefix.encode()) <= MAX_NAME))
@@ -206,7 +206,7 @@ def _is_granted(state: Transaction, folder: str) -> bool:
 
 
 def _removals(state: Transaction, folder: str) -> list[int]:
-    """Their stamps, the oldest first."""
+    """The stamps of a folder's recorded removals, oldest first."""
     return [stamp for _, stamp in state.keys(REMOVALS, MAX_REMOVALS, folder + "\0")]
 
 
