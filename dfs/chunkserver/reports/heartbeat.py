@@ -22,6 +22,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from dfs import __version__
 from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.gate import UNPROTECTED, Gate
 from dfs.chunkserver.jobs.jobs import JobQueue
@@ -48,7 +49,7 @@ from dfs.protocol.messages import (
     Registered,
     ReportHealth,
 )
-from dfs.protocol.messages.health import DISK_LEVEL, disk_info
+from dfs.protocol.messages.health import DISK_LEVEL, VERSION_LEVEL, disk_info
 from dfs.protocol.messages.space import SPACE_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
@@ -173,6 +174,7 @@ class NodeStatus:
             self.store.quarantine.bytes,
             self.bad_paths(),
             None if disk.watch is None else disk_info(disk.watch.probe, disk.condition, who.encrypted, who.disk_key),
+            __version__,
         )
 
     def durable(self, held: HeldReplica) -> ChunkCommit:
@@ -344,6 +346,8 @@ class Reporter:
         """At once when a trouble begins or ends; else now and then, where there is anything new to tell."""
         if health.bad_paths and not connection.peer.level:
             health = evolve(health, bad_paths=())
+        if connection.peer.level < VERSION_LEVEL:
+            health = evolve(health, version="")
         if connection.peer.level < DISK_LEVEL:
             health = evolve(health, disk=None)
         told, now = self._told, self._clock.seconds()

@@ -112,6 +112,12 @@ def backup_lines(health: Health) -> list[str]:
     return [f"backup  of the metadata, {rounded(backups.age_ms / 1000)} old{current}"]
 
 
+def version_lines(layout: Layout) -> list[str]:
+    """Nothing while all servers run one version."""
+    lines = [f"{version} on {', '.join(names)}" for version, names in layout.versions.items()]
+    return _labelled("version", lines) if len(lines) > 1 else []
+
+
 def leader_line(document: dict[str, Any]) -> str:
     """Who leads; one that others name and that cannot be reached from here is no election."""
     leads = document["leader"]
@@ -210,7 +216,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     if room := stored(health, document):
         lines += _labelled("stored", [room])
     lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]
-    lines += backup_lines(health)
+    lines += backup_lines(health) + version_lines(health.layout)
     lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
@@ -237,6 +243,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "metadata_backup": health.backups and backup_document(health.backups),
+        "versions": health.layout.versions,
         "problems": [
             {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}
             | {"disks": list(each.disks), "advice": advice(each.advice)}

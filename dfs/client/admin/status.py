@@ -18,6 +18,7 @@ from dfs.client import logins
 from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
+from dfs.client.health.layout import disk_versions
 from dfs.client.health.words import in_order
 from dfs.client.mirrors import MirrorStatus, status_of
 from dfs.protocol.connecting.dial import connect
@@ -41,6 +42,7 @@ from dfs.protocol.messages import (
     Redundancy,
     Status,
 )
+from dfs.protocol.messages.health import VERSION_OF_LEVEL
 from dfs.protocol.redundancy import safe_scheme
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
@@ -75,6 +77,8 @@ async def ask(
         answer = await cancellable(connection.call(request, TIMEOUT))
     finally:
         connection.close()
+    if isinstance(answer, Status) and not answer.version:
+        answer = evolve(answer, version=VERSION_OF_LEVEL.get(connection.peer.level, ""))
     if not isinstance(answer, kind):
         raise InternalError(f"{address} answers with {type(answer).__name__}")
     return answer
@@ -93,8 +97,7 @@ async def ask_all(
     if not views:
         raise Unavailable(
             f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
-            f"{START_SERVE}; else check --meta or DFS_META, this machine's own network, and that the servers run"
-            " (`dfs cluster status` for a local cluster)",
+            f"{START_SERVE}; else check --meta or DFS_META, this machine's own network, and that the servers run",
         )
     known = {view.node for view in views}  # a server that joins may name former members, whose address it lacks
     named = {member.address for view in views for member in view.members if member.name not in known}
@@ -172,6 +175,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
     leader, best = leader_of(views), best_view(views)
     by_name = {view.node: view for view in views}
     labels = {label.name: label for label in best.labels}
+    versions = disk_versions(best, views)
     meta = []
     for member in best.members:
         view = by_name.get(member.name)
@@ -183,6 +187,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
         }  # fmt: skip
         own = [each.disk for each in view.members if each.name == member.name] if view is not None else []
         entry["disk"] = _disk(own[0] if own else member.disk)
+        entry["version"] = view.version or None if view is not None else None
         if view is None and member.address in problems:
             entry["problem"] = problems[member.address]
         meta.append(entry)
@@ -206,6 +211,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
                 "scrub": {"done": server.scrubbed, "total": server.to_scrub},
                 "disk": _disk(server.disk),
                 "label": _label(labels.get(server.name)),
+                "version": versions.get(server.name),
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],

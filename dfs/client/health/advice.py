@@ -14,7 +14,7 @@ from attrs import evolve
 
 from dfs.client.health.answer import Advice
 from dfs.client.health.facts import Facts
-from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter
 from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
@@ -256,6 +256,17 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
 
 
 # ---- while nothing is wrong
+
+
+def finish_upgrade(layout: Layout) -> list[Advice]:
+    """Nothing while all servers run one version."""
+    if len(versions := layout.versions) < 2:
+        return []
+    *older, newest = versions
+    names = [name for version in older for name in versions[version]]
+    who = listed(names) if len(names) <= MAX_NAMED else f"{names[0]} and {len(names) - 1} others"
+    order = ", one at a time" * (len(names) > 1)
+    return [Advice(f"Upgrade {who} to {newest}{order}.", "New features may be refused until then.")]
 
 
 def precautions(facts: Facts) -> list[Advice]:

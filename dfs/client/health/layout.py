@@ -52,6 +52,7 @@ class Disk:
     :ivar free: bytes that uploads may still take there.
     :ivar size: of its file system, with what other programs store there; 0 if it is not known.
     :ivar machine: the name that its `dfs serve` has told for its machine, or "".
+    :ivar version: of its server, or "" if it is not known.
     """
 
     name: str
@@ -73,6 +74,7 @@ class Disk:
     machine: str = ""
     size: int = 0
     is_rotational: bool = False
+    version: str = ""
 
     @property
     def host(self) -> str:
@@ -127,6 +129,7 @@ class Member:
     is_voter: bool = True
     path: str = ""
     is_encrypted: bool = False
+    version: str = ""
 
     @property
     def host(self) -> str:
@@ -198,6 +201,17 @@ class Layout:
         sharing = Counter(disk.drive for disk in self.disks)
         names, drives = {disk.name for disk in disks}, {disk.drive for disk in disks if sharing[disk.drive] == 1}
         return {each.name for each in self.members if each.host in hosts or each.disk in names or each.drive in drives}
+
+    @property
+    def versions(self) -> dict[str, list[str]]:
+        """Who runs each version, oldest first: machines under `dfs serve`, and else servers."""
+        servers: list[Disk | Member] = [*(disk for disk in self.disks if not disk.is_lost), *self.members]
+        found: dict[str, set[str]] = {}
+        for each in servers:
+            if each.version:
+                name = self.machine_name(each.host) if self.starter is Starter.SERVE else each.name
+                found.setdefault(each.version, set()).add(name)
+        return {version: sorted(found[version], key=in_order) for version in sorted(found, key=in_order)}
 
     # ---- names
 
@@ -273,7 +287,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     """
     starter, labels = _starter(best), {label.name: label for label in best.labels}
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
-    disks = tuple(_disk(server, labels.get(server.name), starter) for server in servers)
+    versions = disk_versions(best, views)
+    disks = tuple(_disk(each, labels.get(each.name), starter, versions.get(each.name, "")) for each in servers)
     answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
     by_name = {disk.name: disk for disk in disks}
     members = []
@@ -288,10 +303,17 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
             drive, path = next(shared, (drive[0], disk_of(each.name))), path.removesuffix("/metadata")
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
-        is_encrypted = bool(own and own.encrypted)
-        members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted))
+        is_encrypted, version = bool(own and own.encrypted), view.version if view else ""
+        members.append(
+            Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)
+        )
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
     return Layout(disks, tuple(members), starter, gateway_hosts)
+
+
+def disk_versions(best: Status, views: Sequence[Status]) -> dict[str, str]:
+    """The known versions of the chunk servers, by name.  A leader before 0.4.0 tells none, but its followers may."""
+    return {each.name: each.version for view in (*views, best) for each in view.chunk_servers if each.version}
 
 
 def _share(server: ChunkServerInfo, member: MetaMember, own: DiskInfo | None) -> bool:
@@ -307,7 +329,7 @@ def _starter(status: Status) -> Starter:
     return Starter.LOCAL if all(is_loopback(host_of(address)) for address in addresses) else Starter.OPERATOR
 
 
-def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) -> Disk:
+def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter, version: str) -> Disk:
     info = server.disk
     folder = info.folder if info else ""
     return Disk(
@@ -330,4 +352,5 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         is_rotational=label is not None and label.is_rotational,
         machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
+        version=version,
     )

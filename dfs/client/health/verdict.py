@@ -174,7 +174,7 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
         if awaited(facts):
             return [Advice(f"Bring back {layout.phrase(silent)}.", advice.COUNTS_AGAIN)]
         return [advice.announce_maintenance(silent)]
-    todo = advice.precautions(facts)
+    todo = [*advice.finish_upgrade(layout), *advice.precautions(facts)]
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
         if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:
             return [Advice("Wait: files are being given the redundancy of their folders."), *todo]

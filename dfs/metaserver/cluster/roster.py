@@ -19,6 +19,7 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
+from dfs.protocol.messages.health import VERSION_OF_LEVEL
 from dfs.protocol.messages.keys import NOISE_LEVEL, RingHolder
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
 
@@ -100,6 +101,7 @@ class Roster:
         self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
+        self._versions: dict[int, str] = {}
         self.changed: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
@@ -148,6 +150,7 @@ class Roster:
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
+        self._versions.pop(number, None)
         self.bad_paths.pop(number, None)
 
     def keep(self, numbers: Collection[int]) -> None:
@@ -230,6 +233,11 @@ class Roster:
             self.bad_paths[report.node] = {
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }
+
+    def note_version(self, peer: PeerInfo, report: ReportHealth) -> None:
+        """Also of a node that is not recorded here yet, because an idle node does not repeat its report."""
+        if report.node in self._entries or len(self._versions) < MAX_CHUNK_SERVERS:
+            self._versions[report.node] = report.version or VERSION_OF_LEVEL.get(peer.level, "")
 
     def promise(self, numbers: tuple[int, ...], length: int) -> None:
         """These nodes get a transfer of ``length`` bytes: it counts until their next heartbeat."""
@@ -366,4 +374,5 @@ class Roster:
             disk=entry.disk,
             fullness=self.fullness(entry),
             total=entry.total,
+            version=self._versions.get(number, ""),
         )

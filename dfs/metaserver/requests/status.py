@@ -11,6 +11,7 @@ from collections.abc import Callable
 from attrs import frozen
 from twisted.internet.defer import Deferred
 
+from dfs import __version__
 from dfs.disk.marks import MIB
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
@@ -220,6 +221,7 @@ class StatusRequests:
             alarms=tuple(alarm.sentence for alarm in alarms),
             typed_alarms=alarms,
             labels=view.labels if view is not None else (),
+            version=__version__,
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:

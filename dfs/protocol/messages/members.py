@@ -9,7 +9,7 @@ from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.marks import Fullness
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
-from dfs.protocol.messages.health import DiskInfo
+from dfs.protocol.messages.health import DiskInfo, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.messages.safety import Alarm, DiskLabel
 from dfs.protocol.values import Address, NodeName, NodeState
@@ -169,11 +169,12 @@ class ChunkServerInfo:
     disk: Annotated[DiskInfo | None, Since(5)] = None
     fullness: Annotated[Fullness, Since(6)] = Fullness.ROOMY
     total: Annotated[U64, Since(6)] = 0
+    version: Annotated[ProgramVersion, Since(6)] = ""
 
 
 @record
 class Status:
-    """One metadata node's view.  ``leader`` is a node name or None; ``applied`` is the answerer's own.
+    """One metadata node's view.  ``leader`` is a node name or None; ``applied`` and ``version`` are its own.
     ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases."""
 
     cluster_id: Bytes16
@@ -194,3 +195,4 @@ class Status:
     gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(5)] = ()
     typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(6)] = ()
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(6)] = ()
+    version: Annotated[ProgramVersion, Since(6)] = ""

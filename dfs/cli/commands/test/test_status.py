@@ -9,6 +9,8 @@ from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs import __version__
+from dfs.chunkserver.reports import heartbeat
 from dfs.cli.commands import status as command
 from dfs.cli.commands.status import show, stored
 from dfs.cli.connect import settings_of
@@ -20,6 +22,7 @@ from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, Status
+from dfs.protocol.messages.table import for_level
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
@@ -66,6 +69,24 @@ class StatusTests(SynchronousTestCase):
 
     def shown(self, seen: Look) -> str:
         return show(self.health(seen), seen.document())
+
+    def test_versions(self) -> None:
+        """Versions are shown only while they differ, also under a leader that is too old to tell any."""
+        seen = self.look()
+        document = seen.document()
+        self.assertEqual({each["version"] for each in document["meta"] + document["chunk_servers"]}, {__version__})
+        self.assertNotIn(__version__, self.shown(seen))
+
+        self.patch(heartbeat, "__version__", "10.0.1")
+        self.world.clock.advance(2 * heartbeat.HEALTH_INTERVAL)
+        seen = self.look()
+        disks = ", ".join(each["name"] for each in document["chunk_servers"])
+        members = ", ".join(self.cluster.meta)
+        self.assertIn(f"version {__version__} on {members}\n        10.0.1 on {disks}\n", self.shown(seen))
+        self.assertIn(" to 10.0.1, one at a time.", self.shown(seen))
+
+        views = tuple(for_level(view, 5) if view.node == seen.leader else view for view in seen.views)
+        self.assertIn(f"10.0.1 on {disks}\n", self.shown(evolve(seen, views=views)))
 
     def test_slow_members(self) -> None:
         """A leader or a follower that answers late, as under load, is no problem."""

@@ -18,6 +18,7 @@ from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest
 from dfs.protocol.limits import MAX_COMMITS, MAX_NODES
 from dfs.protocol.messages import CommitChunks, GetFile, GetStatus, Lease, Operation, ReplaceChunk
 from dfs.protocol.messages import table as wire
+from dfs.protocol.messages.health import ReportHealth
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
 from dfs.protocol.values import FileId, Generation, Purpose, Role
@@ -49,6 +50,12 @@ class GoldenTests(SynchronousTestCase):
             self.assertEqual(wire.encode(message).hex(), expected[code, variant].hex(), f"{message}")
             self.assertEqual(wire.decode(code, expected[code, variant]), message)
         self.assertEqual(len(expected), 2 * len(TABLE))
+
+    def test_versions(self) -> None:
+        """The program's version follows the fields of level 5, and older peers get none."""
+        report = ReportHealth(0, bytes(16), "", 0, 0, 0, 0, 0, version="0.4.0")
+        older = wire.encode(wire.for_level(report, 5))
+        self.assertEqual(wire.encode(report).removeprefix(older).hex(), "0000000005302e342e30")
 
     def test_cut_anywhere(self) -> None:
         """A message cut at any byte, or with one byte more, is refused by codec and declaration (S43)."""
