@@ -53,6 +53,9 @@ class Parser(argparse.ArgumentParser):
         if examples:
             self.description = f"{self.description}\n\n{examples}"
 
+    def takes(self, flag: str) -> bool:
+        return flag in self._option_string_actions
+
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """As argparse does it, but what is left over is a plain name or a mistake."""
         words, after = list(args), []
@@ -66,6 +69,14 @@ class Parser(argparse.ArgumentParser):
         if self._takes_names:
             options.names = rest + after
         return options, []
+
+    def _match_arguments_partial(self, actions: Any, arg_strings_pattern: str) -> list[int]:
+        """An optional name may follow a flag, as in `quota set FOLDER --json SIZE`.  Python 3.13 does this itself."""
+        counts = super()._match_arguments_partial(actions, arg_strings_pattern)
+        if arg_strings_pattern[sum(counts) :].startswith("O"):
+            while counts and not counts[-1]:
+                counts.pop()
+        return counts
 
     def unknown(self, word: str) -> NoReturn:
         """A word that means nothing here."""

@@ -193,8 +193,8 @@ def meta_addresses(
     if document is None:
         raise CommandFailed(
             "no cluster is named",
-            "give --meta host:port[,...], set DFS_META, or start one with `dfs serve ./data` or "
-            f"`dfs cluster up` (looked in {folder})",
+            "start one with `dfs serve ./data`; for one that runs elsewhere, run `dfs login`, give --meta "
+            f"host:port[,...] or set DFS_META (looked in {folder})",
             2,
         )
     addresses = local_cluster.meta_addresses(folder, document)
@@ -234,7 +234,7 @@ def no_cluster(folder: str, exit_code: int) -> CommandFailed:
     if os.path.exists(os.path.join(below, local_cluster.CLUSTER_FILE)):
         hint = f"did you mean --dir {shlex.quote(below)}?"
     elif folder == os.path.abspath(local_cluster.DEFAULT_FOLDER):
-        hint = "check --dir, or start one there with `dfs cluster up`"
+        hint = "`dfs status` shows a cluster of `dfs serve`; else check --dir, or make one with `dfs cluster up`"
     else:  # it may be the mount point of a disk, where a start would make a second cluster
         hint = "check --dir; if it names a disk of `dfs serve`, mount that disk or name another one"
     return CommandFailed(f"there is no cluster in {folder}", hint, exit_code)

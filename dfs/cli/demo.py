@@ -186,7 +186,7 @@ def main() -> int:
             demo.say(f"Kept: {folder}")
         else:
             shutil.rmtree(folder, ignore_errors=True)
-    demo.say("All bytes came back. Start a cluster of your own: .venv/bin/dfs cluster up -m 3 -s 5")
+    demo.say("All bytes came back. Start a cluster of your own: .venv/bin/dfs serve ./data")
     return 0
 
 

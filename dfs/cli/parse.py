@@ -9,9 +9,12 @@ from dfs import __version__
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.flags import local_path
-from dfs.cli.table import GROUPS, OTHER_COMMANDS, ROWS, Row, load
+from dfs.cli.table import ENDINGS, GROUPS, OTHER_COMMANDS, ROWS, Row, load
 
-EPILOGUE = """exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
+SUMMARY = "Storage for files that must not be lost. Begin with `dfs serve ./data`."
+EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off ends a setting.
+
+exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
 7 permission denied, 130 interrupted"""
 
 
@@ -24,7 +27,7 @@ def common(default: object = argparse.SUPPRESS) -> Parser:
         metavar="DIR",
         type=local_path,
         default=default,
-        help="the folder of a local cluster (default ./dfs-cluster)",
+        help="a disk of `dfs serve`, or the folder of `dfs cluster` (default ./dfs-cluster)",
     )
     parser.add_argument("--config", metavar="FILE", default=default, help="read settings from this TOML file")
     parser.add_argument(
@@ -83,9 +86,15 @@ def parser_of(prog: str, text: str, command: Command) -> Parser:
     return parser
 
 
+def _refuse_off(prog: str, name: str, words: Sequence[str]) -> None:
+    """Raises UsageError with the line that was probably meant, if the words have --off."""
+    if "--off" in words and name in ENDINGS:
+        raise UsageError(f"`{prog}` takes no --off", f"did you mean {ENDINGS[name]}?")
+
+
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     """The options; ``chosen`` is the Command.  Raises UsageError, or SystemExit(0) after --help and --version."""
-    top = _menu("dfs", "A fault-tolerant distributed file system.", all_commands(), None)
+    top = _menu("dfs", SUMMARY, all_commands(), None)
     top.epilog = EPILOGUE
     top.add_argument("-V", "--version", action="version", version=f"dfs {__version__}")
     options = top.parse_args(arguments)
@@ -101,6 +110,8 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     entry = _choose("dfs", words[0], ROWS)
     options.typed, options.command, prog = words[0], entry.name, f"dfs {words[0]}"
     while not isinstance(command := load(entry), Command):
+        if not any(action.name in words for action in command):
+            _refuse_off(prog, options.command, words)
         _menu(prog, entry.text, overview(command), argparse.SUPPRESS).parse_args(words[1:], options)
         words = options.__dict__.pop("words") or []
         if not words:
@@ -109,7 +120,10 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         options.action, prog = entry.name, f"{prog} {entry.name}"
     if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
         words[1] = f"-n{words[1][1:]}"  # as in `head -5`
-    parser_of(prog, entry.text, command).parse_args(words[1:], options)
+    parser = parser_of(prog, entry.text, command)
+    if not parser.takes("--off") and "--" not in words:
+        _refuse_off(prog, options.command, words)
+    parser.parse_args(words[1:], options)
     options.chosen, options.needs_cluster = command, command.needs_cluster
     if command.check is not None:
         try:

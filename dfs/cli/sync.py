@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from contextlib import nullcontext
 
 from attrs import evolve
@@ -33,6 +34,7 @@ class Printer(SyncObserver):
 
     def __init__(self, as_json: bool, bar: Bar) -> None:
         self.as_json, self.bar, self.tally = as_json, bar, Tally(as_json, bar)
+        self.differences = 0
 
     def say(self, text: str, **document: object) -> None:
         self.bar.end()
@@ -45,6 +47,7 @@ class Printer(SyncObserver):
         self.bar.show(lambda: f"comparing: {count(number, 'name')}")
 
     def differs(self, found: Mismatch) -> None:
+        self.differences += 1
         action = ACTIONS[found.kind]
         self.say(f"would {action} {found.name}", action=action, name=found.name, size=found.size)
 
@@ -104,6 +107,8 @@ async def sync(client: Client, options: argparse.Namespace, settings: Settings, 
     async with undoable(client, options, wanted.prefix, tally) if deletes_stored else nullcontext():
         url = await sides.sync(client, wanted, runtime, printer)
     bar.end()
+    if wanted.dry_run and not (printer.differences or tally.code() or options.json):
+        print("nothing would change", file=sys.stderr)  # scripts take an empty stdout for that
     named = (f"{side} at {url}" if url and side == wanted.other else side for side in (wanted.source, wanted.target))
     return tally.code() if wanted.dry_run else tally.finish(printable(" to ".join(named)))
 

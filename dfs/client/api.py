@@ -767,7 +767,7 @@ def find_meta(meta: str | Iterable[str] | None, login: Login | str | None = None
     text = meta if isinstance(meta, str) else ",".join(meta)
     addresses = [str(address) for address in parse_addresses(text)]
     if not addresses:
-        hint = "give host:port[,...], set DFS_META, or start a cluster here with `dfs cluster up`"
+        hint = "give host:port[,...], set DFS_META, or start a cluster here with `dfs serve ./data`"
         raise BadRequest("no cluster is named", f"{hint} (looked in {folder})")
     return addresses
 

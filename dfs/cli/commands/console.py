@@ -36,7 +36,8 @@ async def _find_gateway(client: Client, addresses: list[str], options: argparse.
             error.message, "give a gateway's address with --url; its console works without the metadata servers"
         ) from None
     if not url:
-        raise CommandFailed("no gateway reports to this cluster", "start one with `twistd dfs-s3`, or give --url", 5)
+        hint = "see the log of `dfs serve`, or give --url; servers that were started by hand need `twistd dfs-s3`"
+        raise CommandFailed("no gateway reports to this cluster", hint, 5)
     return url
 
 

@@ -11,6 +11,7 @@ from twisted.internet.task import deferLater
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.errors import UsageError
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
 from dfs.client.api import Client
@@ -153,6 +154,14 @@ def _dry_node_flags(parser: Parser) -> None:
 def _drain_flags(parser: Parser) -> None:
     _dry_node_flags(parser)
     parser.add_argument("--wait", action="store_true", help="wait and show the progress until the server is drained")
+    parser.add_argument("--off", action="store_true", help="cancel the drain")
+
+
+def _check_drain(options: argparse.Namespace) -> None:
+    if options.off:
+        if options.wait or options.dry_run:
+            raise UsageError("--off takes neither --wait nor --dry-run")
+        options.action = "undrain"
 
 
 def _maintenance_flags(parser: Parser) -> None:
@@ -165,7 +174,7 @@ def _maintenance_flags(parser: Parser) -> None:
         metavar="TIME",
         help="how long the server will be away, such as 10m; at most 7 days",
     )
-    how_long.add_argument("--end", action="store_true", help="end the maintenance now")
+    how_long.add_argument("--off", "--end", dest="end", action="store_true", help="end the maintenance now")
 
 
 NODE = (
@@ -173,7 +182,7 @@ NODE = (
     Action(
         "drain",
         "Copy a server's chunks to other servers. It keeps its replicas until it is removed.",
-        Command(node, _drain_flags),
+        Command(node, _drain_flags, _check_drain),
     ),
     Action("undrain", "Cancel a drain.", Command(node, _node_flags)),
     Action(

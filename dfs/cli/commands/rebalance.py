@@ -144,6 +144,7 @@ def _rebalance_flags(parser: Parser) -> None:
         ("status", "show the progress"),
     ):
         what.add_argument(f"--{name}", dest="what", action="store_const", const=name, help=text)
+    what.add_argument("--off", dest="what", action="store_const", const="stop", help="the same as --stop")
 
 
 def _events_flags(parser: Parser) -> None:

@@ -348,6 +348,7 @@ def _revoke_flags(parser: Parser) -> None:
 
 def _protect_flags(parser: Parser) -> None:
     parser.add_argument("state", nargs="?", choices=("on", "off"), help="without it, the current state is shown")
+    parser.add_argument("--off", action="store_true", help="the same as off")
     parser.add_argument("--dry-run", action="store_true", help="only list the hosts that connect without a login")
     parser.add_argument(
         "--at-rest",
@@ -356,7 +357,14 @@ def _protect_flags(parser: Parser) -> None:
     )
 
 
-PROTECT = Command(protect, _protect_flags)
+def _check_protect(options: argparse.Namespace) -> None:
+    if options.off:
+        if options.state == "on":
+            raise UsageError("give either on or --off, not both")
+        options.state = "off"
+
+
+PROTECT = Command(protect, _protect_flags, _check_protect)
 USER = (
     Action("list", "List the users with their rights and keys.", Command(user)),
     Action(

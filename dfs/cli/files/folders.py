@@ -193,7 +193,7 @@ def _filter(options: argparse.Namespace) -> ExpiryFilter | None:
     except BadRequest as error:
         raise UsageError(error.message, error.hint) from None
     if only and not (options.after or options.versions_after or options.never):
-        raise UsageError("--tag, --larger-than and --smaller-than need --after, --versions-after or --never")
+        raise UsageError("--tag, --larger-than and --smaller-than need --after, --versions-after or --off")
     return only
 
 
@@ -247,7 +247,13 @@ def _top_folder_flags(parser: Parser) -> None:
 
 def _set_quota_flags(parser: Parser) -> None:
     _top_folder_flags(parser)
-    parser.add_argument("size", type=flags.size, help="the largest total size of its files, such as 500GiB")
+    parser.add_argument("size", nargs="?", type=flags.size, help="the largest total size of its files, such as 500GiB")
+    parser.add_argument("--off", action="store_true", help="remove the quota")
+
+
+def _check_quota(options: argparse.Namespace) -> None:
+    if options.off == (options.size is not None):
+        raise UsageError("give either a size or --off", "as in `dfs quota set photos/ 500GiB`")
 
 
 def _expire_flags(parser: Parser) -> None:
@@ -259,7 +265,7 @@ def _expire_flags(parser: Parser) -> None:
     change.add_argument(
         "--versions-after", type=flags.age, metavar="AGE", help="erase S3 versions this long after they were replaced"
     )
-    change.add_argument("--never", "--off", action="store_true", help="remove the rules of exactly this folder")
+    change.add_argument("--off", "--never", dest="never", action="store_true", help="remove this folder's own rules")
     add = parser.add_argument
     add("--tag", type=flags.prefix, action="append", metavar="KEY=VALUE", help="only files with all these S3 tags")
     add("--larger-than", type=flags.size, metavar="SIZE", help="only files above this size, such as 100MiB")
@@ -274,6 +280,6 @@ DU = Command(disk_usage, _du_flags)
 EXPIRE = Command(expire, _expire_flags)
 QUOTA = (
     Action("list", "List the folders that have a quota, with their usage.", Command(quota)),
-    Action("set", "Set the quota of a top folder.", Command(quota, _set_quota_flags)),
+    Action("set", "Set the quota of a top folder.", Command(quota, _set_quota_flags, _check_quota)),
     Action("remove", "Remove the quota of a top folder.", Command(quota, _top_folder_flags)),
 )

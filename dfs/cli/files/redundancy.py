@@ -209,11 +209,19 @@ def _flags(parser: Parser) -> None:
         "scheme",
         nargs="?",
         type=_scheme_word,
-        help="K+M for K data and M parity shards, N for N copies, auto for the best that fits, or unset",
+        help="K+M for K data and M parity shards, N for N copies, or auto for the best that fits",
     )
+    parser.add_argument("--off", action="store_true", help="follow the default again; the scheme `unset` does the same")
     parser.add_argument("--yes", action="store_true", help="do not ask, even if fewer lost disks are survived")
     parser.add_argument("--dry-run", action="store_true", help="only say what it would cost and survive")
     parser.add_argument("--wait", action="store_true", help="return when all files are stored as is set")
 
 
-REDUNDANCY = Command(redundancy, _flags)
+def _check(options: argparse.Namespace) -> None:
+    if options.off:
+        if options.folder is None or options.scheme is not None:
+            raise UsageError("--off takes a folder and no scheme", "as in `dfs redundancy photos/ --off`")
+        options.scheme = "unset"
+
+
+REDUNDANCY = Command(redundancy, _flags, _check)

@@ -52,6 +52,16 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
 def _set_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME [KEY=VALUE...]", "KEY= removes a property.")
     parser.add_argument("--type", help="the file's content type, such as text/csv")
+    parser.add_argument("--off", action="store_true", help="remove the properties whose keys follow the name")
 
 
-SET = Command(set_properties, _set_flags, check=flags.needs_names())
+def _check(options: argparse.Namespace) -> None:
+    flags.needs_names()(options)
+    if options.off:
+        name, *keys = options.names
+        if not keys or options.type is not None or any("=" in key for key in keys):
+            raise UsageError("--off takes keys without values", "as in `dfs set NAME KEY --off`")
+        options.names = [name, *(f"{key}=" for key in keys)]
+
+
+SET = Command(set_properties, _set_flags, _check)

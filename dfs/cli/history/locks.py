@@ -56,8 +56,10 @@ async def enable(client: Client, options: argparse.Namespace, runtime: Runtime) 
     """`dfs lock enable`.  What no flag names stays as it is."""
     folder = options.folder
     former = (await known_folder(client, folder)).settings.locking
+    if options.off and former is None:
+        return _report_folder(options, folder, None)
     locking = former or Locking()
-    if options.mode or options.no_default:
+    if options.mode or options.no_default or options.off:
         mode = LockMode[(options.mode or "none").upper()]
         locking = evolve(locking, mode=mode, default_ms=milliseconds(options.length or 0))
     if options.longest:
@@ -99,7 +101,8 @@ def _enable_flags(parser: Parser) -> None:
     shared.folder_flag(parser)
     default = parser.add_mutually_exclusive_group()
     default.add_argument("--mode", choices=shared.MODES, help="lock every new version in this mode")
-    default.add_argument("--no-default", action="store_true", help="stop locking new versions by default")
+    default.add_argument("--no-default", action="store_true", help="allow locks, but lock new versions only on request")
+    default.add_argument("--off", action="store_true", help="stop locking new versions by default")
     parser.add_argument("--for", dest="length", type=flags.age, metavar="AGE", help="for this long, such as 30d")
     parser.add_argument(
         "--longest", type=flags.age, metavar="AGE", help="the longest lock in compliance mode (default: ten years)"
@@ -108,6 +111,8 @@ def _enable_flags(parser: Parser) -> None:
 
 
 def _check_enable(options: argparse.Namespace) -> None:
+    if options.off and options.longest:
+        raise UsageError("give either --longest or --off, not both", "")
     if (options.mode is None) != (options.length is None):
         raise UsageError("a default lock needs both --mode and --for", "as in --mode governance --for 30d")
 
@@ -123,16 +128,21 @@ def _set_flags(parser: Parser) -> None:
     shared.retention_flags(parser)
     parser.add_argument("--remove", action="store_true", help="end the retention; before its date that needs --bypass")
     parser.add_argument("--hold", action=argparse.BooleanOptionalAction, help="set or lift a legal hold")
+    parser.add_argument("--off", action="store_true", help="the same as --remove; with --hold, lift the hold instead")
     shared.bypass_flag(parser)
     yes_flag(parser)
 
 
 def _check_set(options: argparse.Namespace) -> None:
+    if options.off and options.hold:
+        options.hold = False
+    elif options.off:
+        options.remove = True
     retains = options.mode or options.length or options.until
     if not (retains or options.remove) and options.hold is None:
         raise UsageError("say what to change", "as in --mode governance --for 30d, or --hold")
     if retains and options.remove:
-        raise UsageError("give either a retention or --remove, not both", "")
+        raise UsageError(f"give either a retention or {'--off' if options.off else '--remove'}, not both", "")
     if options.snapshot and options.version_id is not None:
         raise UsageError("give either --snapshot or --version-id, not both", "")
     if options.name.endswith("/") and not options.snapshot:

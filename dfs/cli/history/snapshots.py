@@ -80,10 +80,10 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
 
 async def schedule(client: Client, options: argparse.Namespace) -> int:
-    folder, every_ms = options.folder, milliseconds(options.every)
+    folder, every_ms = options.folder, milliseconds(options.every or 0)
     former = (await known_folder(client, folder)).settings.history.schedules
-    schedules = [each for each in former if each.every_ms != every_ms]
-    if options.off and len(schedules) == len(former):
+    schedules = [each for each in former if options.every is not None and each.every_ms != every_ms]
+    if options.off and options.every is not None and len(schedules) == len(former):
         raise FileNotFound(f"{folder!r} has no such schedule", f"it has: {schedules_text(former)}")
     if options.count:
         schedules.append(Schedule(every_ms, options.count, options.after_rounds))
@@ -116,18 +116,23 @@ def _delete_flags(parser: Parser) -> None:
 
 def _schedule_flags(parser: Parser) -> None:
     shared.folder_flag(parser)
-    parser.add_argument("--every", required=True, type=flags.age, metavar="PERIOD", help="such as 15min, 1h or 1d")
+    parser.add_argument("--every", type=flags.age, metavar="PERIOD", help="such as 15min, 1h or 1d")
     change = parser.add_mutually_exclusive_group(required=True)
     change.add_argument("--count", type=_count, metavar="N", help="keep the newest N of these snapshots")
-    change.add_argument("--off", action="store_true", help="end the schedule with this period; its snapshots stay")
+    change.add_argument("--off", action="store_true", help="end all schedules, or that of --every; snapshots stay")
     parser.add_argument(
         "--after-rounds", action="store_true", help="in a mirror's copy: take each when a round has been finished"
     )
+
+
+def _check_schedule(options: argparse.Namespace) -> None:
+    if options.count and options.every is None:
+        raise UsageError("--count needs --every", "as in --every 1d --count 7")
 
 
 SNAPSHOT = (
     Action("create", "Keep a top folder as it is now. Nothing is copied.", Command(create, _create_flags)),
     Action("list", "List the snapshots and schedules of a top folder.", Command(show, shared.folder_flag)),
     Action("delete", "Delete a snapshot, and the files that only it holds.", Command(delete, _delete_flags)),
-    Action("schedule", "Take snapshots regularly.", Command(schedule, _schedule_flags)),
+    Action("schedule", "Take snapshots regularly.", Command(schedule, _schedule_flags, _check_schedule)),
 )

@@ -96,7 +96,7 @@ async def versioning(client: Client, options: argparse.Namespace) -> int:
     """`dfs versioning`."""
     folder = options.folder
     state = (await shared.known_folder(client, folder)).settings.versioning
-    if options.enable or options.suspend:
+    if options.enable or options.suspend or (options.off and state is Versioning.ENABLED):
         await (client.versions.enable if options.enable else client.versions.suspend)(folder)
         state = Versioning.ENABLED if options.enable else Versioning.SUSPENDED
     sentence = f"versioning of {printable(folder)} is {STATES[state]}"
@@ -126,6 +126,7 @@ def _versioning_flags(parser: Parser) -> None:
     change = parser.add_mutually_exclusive_group()
     change.add_argument("--enable", action="store_true", help="keep every replaced and deleted file as a version")
     change.add_argument("--suspend", action="store_true", help="keep the versions, but make no new ones")
+    change.add_argument("--off", action="store_true", help="suspend it if it is enabled")
 
 
 VERSIONS = Command(versions, _versions_flags, check=_check_versions)

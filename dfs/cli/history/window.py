@@ -98,14 +98,18 @@ def _window(text: str) -> float:
 
 def _set_flags(parser: Parser) -> None:
     shared.folder_flag(parser)
-    parser.add_argument(
-        "--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d; off ends the window"
-    )
+    window = parser.add_mutually_exclusive_group()
+    window.add_argument("--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d")
+    window.add_argument("--off", action="store_true", help="end the window; with --feed, end the feed instead")
     parser.add_argument("--feed", action=argparse.BooleanOptionalAction, help="record the changes, for watchers")
     yes_flag(parser)
 
 
 def _check_set(options: argparse.Namespace) -> None:
+    if options.off and options.feed:
+        options.feed = False
+    elif options.off:
+        options.keep = 0.0
     if options.keep is None and options.feed is None:
         raise UsageError("say what to change", "as in `dfs history set photos/ --keep 30d`")
 

@@ -147,4 +147,4 @@ class RefusalTests(RealClusterCase):
         self.assertIn("127.0.0.1:9", done.stderr.decode())
         done = self.run_dfs("list")
         self.assertEqual(done.returncode, 2, done.stderr.decode())
-        self.assertIn("dfs cluster up", done.stderr.decode())
+        self.assertIn("dfs serve ./data", done.stderr.decode())
