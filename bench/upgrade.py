@@ -1,53 +1,63 @@
-"""A rolling upgrade under S3 traffic: python -m bench.upgrade PATH/OF/THE/OLDER/dfs
+"""A rolling upgrade of `dfs serve` under S3 traffic: python -m bench.upgrade OLDER.whl NEWER.whl
 
-The older version starts a cluster of three metadata servers, four chunk servers and a gateway.  A gateway of this
-version runs beside it.  Clients that never retry write, read and compare through both, while one server after the other
-is restarted with this version.  The exit code is 1 if a request fails, a byte differs, or the cluster has a problem.
+Three machines with two disks each run the older wheel, each from a virtual environment and on a loopback address of its
+own.  On one after the other, pip upgrades dfs under the running servers, and later `dfs serve` is restarted.
+
+Each machine has an S3 client that writes, reads and compares, and never retries.  It uses the next machine's gateway
+while its own restarts, as behind a load balancer that drains a server.  The exit code is 1 if a request fails, a byte
+differs, or `dfs status` does not tell the versions.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import subprocess
 import sys
-import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+import venv
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from functools import partial
 from random import Random
 from typing import Any
 
-from dfs.cli.cluster.processes import TWISTD
+from botocore.exceptions import ClientError
+
 from dfs.gateway.test.clients import boto_client
-from dfs.test.harness import DFS, Cluster, free_ports, listens, wait
+from dfs.test.functional.served import is_ready
+from dfs.test.harness import ServeCluster, require
 
 SIZES = (0, 100, 4096, 70_000, 300_000, 2 << 20)
 PART = 5 << 20
 KEYS = 20
+PORT = 9000
+PATIENCE = 180.0
 ROUNDS = 8
-"""Rounds of each client between two restarts, at least."""
+"""Rounds of each client between two steps, at least."""
 
 
 class Traffic:
-    """One client with its own bucket.  ``stored`` is what it was told is there."""
+    """One client with its own bucket.
 
-    def __init__(self, url: str, keys: dict[str, str], bucket: str) -> None:
-        self._s3 = boto_client(url, (keys["access_key_id"], keys["secret_access_key"]))
-        self._s3.meta.events.register("before-send", self._count)
-        self._random, self.bucket = Random(bucket), bucket
+    :ivar gateway: the URL that its next round uses.
+    :ivar stored: what it was told is there.
+    """
+
+    def __init__(self, urls: list[str], keys: tuple[str, str], number: int) -> None:
+        self._clients = {url: boto_client(url, keys) for url in urls}
+        for client in self._clients.values():
+            client.meta.events.register("before-send", self._count)
+        self.gateway, self.bucket = urls[number], f"bucket-{number}"
+        self._s3, self._random = self._clients[self.gateway], Random(number)
         self.stored: dict[str, bytes] = {}
         self.requests = self.rounds = 0
-        self._s3.create_bucket(Bucket=bucket)
+        self._s3.create_bucket(Bucket=self.bucket)
 
     def _count(self, **_: object) -> None:
         self.requests += 1
 
     def run(self, stop: threading.Event) -> None:
-        while not stop.wait(0.05):
+        while not stop.wait(0.2):
+            self._s3 = self._clients[self.gateway]
             self._change(f"k{self._random.randrange(KEYS)}")
             self._bucket_settings()
             self._compare(self._random.sample(sorted(self.stored), min(2, len(self.stored))))
@@ -94,37 +104,72 @@ class Traffic:
                 raise RuntimeError(f"{self.bucket}/{key} has other bytes")
 
 
-def command(program: Sequence[str], folder: str, *words: str) -> Any:
-    """The JSON document of a command.  Raises RuntimeError."""
-    arguments = [*program, *words, "--dir", f"{folder}/cluster", "--json"]
-    environment = {**os.environ, "DFS_STATE": f"{folder}/state", "XDG_CONFIG_HOME": folder}
-    done = subprocess.run(arguments, cwd=folder, env=environment, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise RuntimeError(f"dfs {' '.join(words)} ended with {done.returncode}: {done.stdout[-2000:]}{done.stderr}")
-    return json.loads(done.stdout.splitlines()[-1]) if done.stdout else None
+class Machine(ServeCluster):
+    """An installation of dfs, and its `dfs serve`."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__()
+        self._number, self._venv = number, f"{self.folder}/venv"
+        self.name, self.url = f"m{number}", f"http://{self.address(number)}:{PORT}"
+        self.dfs_program = [f"{self._venv}/bin/dfs"]
+        self.environment = {"PATH": os.environ["PATH"], "HOME": self.folder}
+        venv.create(self._venv, symlinks=True)
+
+    def install(self, wheel: str) -> None:
+        pip = [sys.executable, "-m", "pip", "--python", self._venv]
+        subprocess.run([*pip, "install", "-qq", "--no-compile", "--upgrade", wheel], check=True)
+
+    def boot(self, *flags: str) -> None:
+        self.serve(self._number, self.disks("a", "b"), *flags)
+        self.until(lambda: is_ready(self.address(self._number), PORT), "the gateway")
+
+    def shut_down(self) -> None:
+        served = self.served[-1]
+        require(served.stop() == 0 and "Traceback" not in served.errors, f"{self.name} failed: {served.errors}")
+
+    def versions(self) -> Any:
+        return self.document("status")["health"]["versions"]
+
+    def is_whole(self) -> bool:
+        """Whether each machine has a voting member, all disks answer, and nothing is left to repair."""
+        status = self.status()
+        voters = {each["address"].split(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")}
+        disks = [each for each in status["chunk_servers"] if each["state"] == "alive"]
+        return len(voters) == len(status["meta"]) == 3 and len(disks) == 6 and not status["debt"]["chunks"]
 
 
-@contextmanager
-def new_gateway(folder: str, nodes: list[dict[str, Any]]) -> Iterator[str]:
-    (port,) = free_ports(1)
-    meta = ",".join(node["address"] for node in nodes if node["kind"] == "meta")
-    with Cluster() as run:
-        run.spawn_logged(
-            "gateway",
-            [sys.executable, "-c", TWISTD, "-n", "--pidfile=", "dfs-s3", f"--meta={meta}",
-             f"--key-file={folder}/cluster/cluster.key", f"--listen=tcp:{port}:interface=127.0.0.1"],
-        )  # fmt: skip
-        wait(lambda: listens(port), "the new gateway")
-        yield f"http://127.0.0.1:{port}"
+def refusals(machine: Machine, keys: tuple[str, str]) -> list[str]:
+    """Why a named policy and temporary keys, which need 0.4.0 on all members, are refused."""
+    done = machine.run_dfs("user", "policy", "readers", "--allow", "bucket-0/:read", "--dir", machine.dir)
+    found = [done.stderr.decode().strip()] if done.returncode else []
+    sts = boto_client(machine.url, keys, service="sts")
+    try:
+        given = sts.assume_role(RoleArn="arn:aws:iam::0:role/any", RoleSessionName="upgrade")["Credentials"]
+    except ClientError as error:
+        return [*found, str(error)]
+    boto_client(machine.url, (given["AccessKeyId"], given["SecretAccessKey"], given["SessionToken"])).list_buckets()
+    return found
 
 
-def upgrade(older: str, folder: str) -> None:
-    old, new = partial(command, [older], folder), partial(command, DFS, folder)
-    old("cluster", "up", "-m", "3", "-s", "4")
-    cluster, keys = old("cluster", "status"), old("login", "--s3")
-    stop = threading.Event()
-    with new_gateway(folder, cluster["nodes"]) as url, ThreadPoolExecutor(2) as pool:
-        clients = [Traffic(cluster["gateway"]["url"], keys, "old-gateway"), Traffic(url, keys, "new-gateway")]
+def check(upgraded: list[Machine], keys: tuple[str, str], version: str) -> None:
+    """Status names the upgraded machines, and new features are refused only while a machine lacks them."""
+    machine, names = upgraded[-1], [each.name for each in upgraded]
+    machine.until(lambda: machine.versions().get(version) == names, f"{version} on {names}")
+    refused = refusals(machine, keys)
+    print(machine.dfs("status"), *refused, sep="\n", flush=True)
+    expected = 2 if "0.3.0" in machine.versions() else 0
+    if len(refused) != expected or not all("upgrade" in each for each in refused):
+        raise RuntimeError(f"expected {expected} refusals that advise an upgrade")
+
+
+def upgrade(machines: list[Machine], wheel: str) -> None:
+    first, urls, stop = machines[0], [each.url for each in machines], threading.Event()
+    login = first.document("login", "--s3", data=b"")
+    keys, version = (login["access_key_id"], login["secret_access_key"]), os.path.basename(wheel).split("-")[1]
+    clients = [Traffic(urls, keys, number) for number in range(len(machines))]
+    for client, scheme in zip(clients, ("4+2", "3", "4+2"), strict=True):
+        first.dfs("redundancy", client.bucket, scheme, "--yes")
+    with ThreadPoolExecutor(len(clients)) as pool:
         running = [pool.submit(each.run, stop) for each in clients]
 
         def work_a_while(rounds: int) -> None:
@@ -136,35 +181,41 @@ def upgrade(older: str, folder: str) -> None:
                 stop.wait(0.1)
 
         try:
-            for node in sorted(cluster["nodes"], key=lambda node: node["kind"] == "meta"):
+            for number, (machine, client) in enumerate(zip(machines, clients, strict=True), 1):
                 work_a_while(ROUNDS)
-                new("cluster", "restart", node["name"])
-                print(f"upgraded {node['name']}", flush=True)
-            work_a_while(5 * ROUNDS)
+                machine.install(wheel)
+                print(f"== {machine.name} has {machine.dfs('--version').strip()}", flush=True)
+                work_a_while(ROUNDS)
+                client.gateway = urls[number % len(urls)]
+                work_a_while(2)
+                machine.shut_down()
+                machine.boot()
+                client.gateway = machine.url
+                machine.until(machine.is_whole, "the whole cluster", PATIENCE)
+                check(machines[:number], keys, version)
+            work_a_while(3 * ROUNDS)
         finally:
             stop.set()
         for future in running:
             future.result()
-    for client in clients:
-        for key, data in client.stored.items():
-            old("get", "--force", f"{client.bucket}/{key}", "fetched")
-            with open(f"{folder}/fetched", "rb") as file:
-                if file.read() != data:
-                    raise RuntimeError(f"the older command fetches other bytes for {client.bucket}/{key}")
-    new("status", "--check")
-    new("fsck")
+    first.dfs("fsck", "--deep")
     print(f"{sum(each.requests for each in clients)} requests, none failed")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("older", type=os.path.abspath, help="the `dfs` command of the older version")
-    older = parser.parse_args().older
-    with tempfile.TemporaryDirectory(prefix="dfs-upgrade-") as folder:
-        try:
-            upgrade(older, folder)
-        finally:
-            command(DFS, folder, "cluster", "down")
+    parser.add_argument("older", type=os.path.abspath, help="the wheel of a release that has `dfs serve`")
+    parser.add_argument("newer", type=os.path.abspath, help="the wheel to upgrade to")
+    options = parser.parse_args()
+    with Machine(1) as first, Machine(2) as second, Machine(3) as third:
+        machines = [first, second, third]
+        for machine in machines:
+            machine.install(options.older)
+            machine.boot(*([] if machine is first else ["--join", first.document("invite")["invitation"]]))
+        first.until(first.is_whole, "the whole cluster", PATIENCE)
+        upgrade(machines, options.newer)
+        for machine in machines:
+            machine.shut_down()
 
 
 if __name__ == "__main__":
