@@ -28,7 +28,7 @@ from dfs.protocol.connection.requests import Asked, Served, decode_request, enco
 from dfs.protocol.connection.streams import StreamSlot
 from dfs.protocol.connection.transport import Port, loopback_ends
 from dfs.protocol.errors import BadRequest, DFSError, Disconnected, Forbidden, UnknownRequest
-from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IPut, IService, PeerInfo
+from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IPut, IService, PeerInfo
 from dfs.protocol.limits import (
     BULK_BUFFER,
     CONTROL_BUFFER,
@@ -255,6 +255,9 @@ class Connection(Protocol):
         if frame.request == 0:
             self._reason = error
             self._port.close()
+        elif isinstance(error, UnknownRequest) and self.peer.level < LEVEL:  # its own sentence names only a code
+            sentence = f"this feature needs a newer version of dfs on all servers, and {self.peer.name} is not upgraded"
+            self._asked.failed(frame.request, UnknownRequest(sentence, "`dfs status` shows the versions"))
         else:
             self._asked.failed(frame.request, error)
 

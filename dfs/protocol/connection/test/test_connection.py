@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import attrs
 from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
@@ -94,6 +95,13 @@ class RequestTests(SynchronousTestCase):
         self.room.dial(service=mine)
         self.assertEqual(self.room.until(self.service.connections[-1].call(ASK, 5)), Lease(7))
         self.assertRaises(UnknownRequest, self.room.until, self.service.connections[0].call(ASK, 5))
+
+    def test_older_peer(self) -> None:
+        """An older server's refusal of an unknown request says which server needs the upgrade."""
+        self.service.answer = lambda _: fail(UnknownRequest("no message of code 0xab"))
+        self.connection.peer = attrs.evolve(self.connection.peer, level=5)
+        error = self.assertRaises(UnknownRequest, self.room.until, self.connection.call(ASK, 5))
+        self.assertIn("meta-1 is not upgraded", error.message)
 
     def test_errors_travel(self) -> None:
         """An error arrives as its class, with sentence, hint, nodes and leader."""
