@@ -55,23 +55,27 @@ class FlagTests(SynchronousTestCase):
                     self.assertIn(ENDINGS[row.name], error.hint)
 
     def test_hints_parse(self):
+        """The suggested lines are valid."""
         for hint in ENDINGS.values():
             for line in hint.split("`")[1::2]:
                 parse(line.split()[1:])
 
     def test_older_spellings(self):
+        """--off means what the released spelling means."""
         for new, old in SAME.items():
             found, expected = vars(parse(new.split())), vars(parse(old.split()))
             for name in expected.keys() - {"off", "chosen"}:
                 self.assertEqual(found[name], expected[name], (new, name))
 
     def test_contradictions(self):
+        """--off beside a value, or without its subject, is refused."""
         for line in REFUSED:
             self.assertRaises(UsageError, parse, line.split())
 
 
 class SettingTests(HistoryCase):
     def test_ends(self):
+        """The setting is gone from the cluster."""
         for command, setting, show, word in (
             ("quota set p", "1GiB", "quota list", "GiB"),
             ("snapshot schedule p", "--every 1d --count 2", "history show p --json", "86400"),
