@@ -83,7 +83,7 @@ class EndedStream:
 @implementer(INeighbour)
 class Neighbour:
     """
-    Lets a neighbouring metadata server locate replicas here, and store files from shared memory.
+    Lets a metadata leader in this process locate replicas, and store files from shared memory.
 
     :param key: that of the data folder, if it is encrypted.
     """

@@ -114,7 +114,7 @@ def _call(
 def _listing(
     method: Callable[Concatenate[api.Client, P], AsyncIterator[T]], together: int | None = None
 ) -> Callable[Concatenate[AsyncioClient, P], AsyncIterator[T]]:
-    """The same for a method that returns an async iterator."""
+    """Wrap a client method that returns an async iterator, for use under asyncio."""
 
     async def call(self: AsyncioClient, /, *arguments: P.args, **options: P.kwargs) -> AsyncIterator[T]:
         items: AsyncIterator[T] | None = None

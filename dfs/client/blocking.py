@@ -136,7 +136,7 @@ def _call(
 def _listing(
     method: Callable[Concatenate[api.Client, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[BlockingClient, P], list[T]]:
-    """The same for a method that returns an async iterator: here it returns a list."""
+    """Wrap a client method that returns an async iterator, so that it blocks and returns a list."""
     return _call(cast(Any, method))
 
 

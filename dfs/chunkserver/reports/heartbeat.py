@@ -227,7 +227,7 @@ class Reporter:
         self.task = Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
-        """No heartbeat begins after this."""
+        """Stop sending heartbeats."""
         self._stopped = True
         self.kick()
         if self._waiting is not None:
@@ -320,7 +320,7 @@ class Reporter:
         await self._fetch_ring(connection, protection)
 
     async def _ask_protection(self, connection: IConnection, leads: bool) -> None:
-        """While this server is not registered."""
+        """Ask whether the cluster is protected, which an unregistered server cannot learn from heartbeats."""
         if not connection.peer.level:
             self._status.gate.observe(UNPROTECTED, is_current=leads)
             return
@@ -343,7 +343,7 @@ class Reporter:
         self._kicked = True  # `dfs key` waits to hear of it
 
     async def _report_health(self, connection: IConnection, health: ReportHealth) -> None:
-        """At once when a trouble begins or ends; else now and then, where there is anything new to tell."""
+        """Send a health report: at once when a trouble begins or ends, otherwise periodically if it has changed."""
         if health.bad_paths and not connection.peer.level:
             health = evolve(health, bad_paths=())
         if connection.peer.level < VERSION_LEVEL:

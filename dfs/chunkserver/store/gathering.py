@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 class Gathering:
     """
-    Delays finished replicas briefly, so that they share a sync.
+    Delays healed replicas briefly, so that they share a sync.
 
     :param groups: where the replicas go when they have waited.
     """

@@ -62,9 +62,12 @@ GRACE = 0.5  # seconds that the others have once one has answered
 async def ask(
     runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None
 ) -> Answer:
-    """One node's answer; without a login the one that was saved for its cluster is taken.
+    """
+    Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError if no answer comes
+    in time.
 
-    Raises DFSError if it gives none in time."""
+    Raises DFSError if it gives none in time.
+    """
     if via is not None and not isinstance(via, Login):
         return cast(Answer, await cancellable(Deferred.fromCoroutine(via.call_member(address, request, TIMEOUT))))
     identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), via)
@@ -145,7 +148,7 @@ async def _ask_each(
 
 
 def leader_of(views: Sequence[Status]) -> str | None:
-    """Who says in the highest term that it leads."""
+    """The member that claims to lead in the highest term, or None."""
     term = max(view.term for view in views)
     leading = [view.node for view in views if view.role == "leader" and view.term == term]
     return leading[0] if leading else None
@@ -232,7 +235,9 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
 
 
 def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
-    """None if the server has not reported its disk, or is of an older release."""
+    """
+    A disk's entry in the status document.  None if the server has not reported its disk, or is of an older release.
+    """
     if disk is None:
         return None
     state = disk.state.name.lower().replace("_", "-")
@@ -259,12 +264,12 @@ def failed_servers(servers: Iterable[ChunkServerInfo]) -> set[str]:
 
 
 def disk_state(server: Mapping[str, Any]) -> str:
-    """Of a server in the document: "sound", "read-only", "failed", or "" if it is not known."""
+    """The disk state of a server in the status document: "sound", "read-only", "failed", or "" if unknown."""
     return str((server.get("disk") or {}).get("state", ""))
 
 
 def alarms_of(views: Sequence[Status]) -> tuple[Alarm, ...]:
-    """All of the best view, and of each other member what it says of itself."""
+    """All alarms of the best view, plus each other member's alarms about itself."""
     best = best_view(views)
     own = (alarm for view in views if view is not best for alarm in _alarms(view) if alarm.subject == view.node)
     return (*_alarms(best), *own)
@@ -334,7 +339,7 @@ class Look:
         return _address(self.views, self.leader)
 
     def document(self) -> dict[str, Any]:
-        """That of ``dfs status --json``."""
+        """The document that ``dfs status --json`` prints."""
         document, access = merge(self.views, self.silences), self.access
         document |= {"protected": self.is_protected, "user": access and access.user.name}
         document["at_rest"] = access and access.at_rest

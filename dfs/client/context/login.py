@@ -38,7 +38,10 @@ class LoginSearch:
     was_saved: bool = False
 
     async def finish(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> None:
-        """From now on ``caller`` logs in, if there is a login.  Raises Unavailable, SettingError."""
+        """
+        Look for the cluster's saved login, and make ``caller`` use it if there is one.  Raises Unavailable,
+        SettingError.
+        """
         if self.is_over:
             return
         remote = [each for each in caller.addresses if not each.startswith(("127.", "[::1]", "localhost:"))]

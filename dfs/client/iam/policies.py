@@ -50,7 +50,7 @@ class Gap:
 
 
 def exact_policy(name: str, text: bytes) -> NamedPolicy:
-    """Raises BadPolicy, which names the statement."""
+    """Parse an IAM document that dfs can enforce exactly.  Raises BadPolicy, which names the statement."""
     if not (statements := statements_of(text)):
         raise BadPolicy("a policy needs at least one statement")
     policy, gaps = translate(name, statements)
@@ -70,7 +70,7 @@ def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]
 
 
 def translate(name: str, statements: list[tuple[str, Any]]) -> tuple[NamedPolicy, list[Gap]]:
-    """Raises BadPolicy."""
+    """Translate IAM statements into a policy, and list what dfs cannot enforce.  Raises BadPolicy."""
     read = []
     for place, statement in statements:
         try:
@@ -98,7 +98,11 @@ def _length(prefix: str) -> int:
 
 
 class _Statement:
-    """:ivar admin: those of its actions that cover admin calls."""
+    """
+    One parsed statement of an IAM policy.
+
+    :ivar admin: those of its actions that cover admin calls.
+    """
 
     def __init__(self, place: str, fields: Any) -> None:
         if not isinstance(fields, dict) or fields.get("Effect") not in ("Allow", "Deny"):
@@ -135,7 +139,7 @@ class _Statement:
         return found | (Action.ERASE.value if erases else 0)
 
     def _resources(self, actions: int) -> Iterator[Permit]:
-        """As at MinIO, ``bucket/*`` also names the bucket itself."""
+        """Yield the permits for the statement's resources.  As at MinIO, ``bucket/*`` also names the bucket itself."""
         if "NotResource" in self._fields:
             self.note("NotResource", "name what is meant in Resource", "the denial holds everywhere")
             yield Permit("", actions if self.denies else 0)

@@ -37,9 +37,11 @@ def _available(report: Register | Heartbeat) -> int:
 
 @define
 class ChunkServerEntry:
-    """One node number.  ``heard`` is monotonic seconds, None before its first heartbeat to this process; ``promised``
-    counts the transfers that it was given since, and ``promised_bytes`` what they will take.  ``trouble``: why its disk
-    is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat."""
+    """
+    What is known about one chunk server.  ``heard`` is monotonic seconds, None before its first heartbeat to this
+    process; ``promised`` counts the transfers that it was given since, and ``promised_bytes`` what they will take.
+    ``trouble``: why its disk is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat.
+    """
 
     record: NodeRecord
     life: NodeAdminRecord = field(factory=NodeAdminRecord)
@@ -66,7 +68,7 @@ class ChunkServerEntry:
 
     @property
     def device(self) -> tuple[str, int]:
-        """The same for nodes that share a file system."""
+        """A key that is equal for nodes that share a file system."""
         return self.record.machine, 0 if self.disk is None else self.disk.device
 
     @property
@@ -83,7 +85,7 @@ class Opinions:
         self._entries, self._judge = entries, judge
 
     def get(self, number: int, default: NodeState) -> NodeState:
-        """Like a dict."""
+        """The state of a node, or ``default`` if the node is unknown."""
         return self._judge(number) if number in self._entries else default
 
 
@@ -116,7 +118,7 @@ class Roster:
         return self._entries.get(number)
 
     def name(self, number: int) -> str:
-        """For sentences; also of a node that is not known any more."""
+        """A node's name for messages, or "node N" if it is no longer known."""
         entry = self._entries.get(number)
         return entry.record.name if entry is not None else f"node {number}"
 
@@ -130,7 +132,7 @@ class Roster:
             entry.outdated, entry.level = peer.level < NOISE_LEVEL, peer.level
 
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
-        """This is recorded of the node now."""
+        """Update a node's entry from its records in the tables."""
         entry = self._entries.get(number)
         former = entry.record if entry is not None else None
         if former is None or (former.rack, former.standing) != (record.rack, record.standing):
@@ -146,7 +148,7 @@ class Roster:
             entry.life = life
 
     def forget(self, number: int) -> None:
-        """It is not recorded any more."""
+        """Drop a node that is no longer in the tables."""
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
@@ -154,7 +156,7 @@ class Roster:
         self.bad_paths.pop(number, None)
 
     def keep(self, numbers: Collection[int]) -> None:
-        """Only these are recorded."""
+        """Drop all nodes except ``numbers``."""
         for number in self._entries.keys() - set(numbers):
             self.forget(number)
 
@@ -189,7 +191,7 @@ class Roster:
         return place_of(record.rack, _machine(record) if self.neighbours(number) else "")
 
     def registered(self, number: int, request: Register, now: float) -> None:
-        """It registered, and told its space."""
+        """Note a node's registration, and the space that it reported."""
         entry = self._entries.get(number)
         if entry is not None:
             self.changed.add(number)
@@ -197,7 +199,7 @@ class Roster:
             entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float) -> None:
-        """A heartbeat came."""
+        """Update a node's entry from its heartbeat."""
         entry = self._entries.get(beat.node)
         if entry is None or entry.record.incarnation != beat.incarnation:
             return
@@ -224,7 +226,7 @@ class Roster:
         return [RingHolder(name, version) for name, version in rings.items()]
 
     def health(self, report: ReportHealth) -> None:
-        """It reported the state of its disk and its paths."""
+        """Note a node's report on its disk and its network paths."""
         entry = self._entries.get(report.node)
         if entry is not None:
             self.changed.add(report.node)
@@ -240,7 +242,7 @@ class Roster:
             self._versions[report.node] = report.version or VERSION_OF_LEVEL.get(peer.level, "")
 
     def promise(self, numbers: tuple[int, ...], length: int) -> None:
-        """These nodes get a transfer of ``length`` bytes: it counts until their next heartbeat."""
+        """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat."""
         for number in numbers:
             entry = self._entries.get(number)
             if entry is not None:
@@ -276,7 +278,7 @@ class Roster:
         return [(number, record) for number, record in dead if record.chunks and record.name in living]
 
     def target(self, number: int) -> Target | None:
-        """Where transfers to it go."""
+        """A node as the Target of a transfer, or None if it is unknown."""
         entry = self._entries.get(number)
         return None if entry is None else Target(NodeNumber(number), entry.record.name, entry.record.address)
 
@@ -292,7 +294,7 @@ class Roster:
         return Opinions(self._entries, for_readers)
 
     def opinions(self, now: float) -> Opinions:
-        """The same as a follower judges."""
+        """The states of all nodes, as a follower judges them."""
         return self.states(lambda number: self.opinion(number, now))
 
     def opinion(self, number: int, now: float) -> NodeState:
@@ -314,7 +316,7 @@ class Roster:
         return NodeState(entry.record.standing)
 
     def marks(self, entry: ChunkServerEntry) -> Marks:
-        """Of the node's disk."""
+        """The free-space thresholds of a node's disk."""
         return self._marks(entry.total, self.tables)
 
     def room(self, entry: ChunkServerEntry) -> int:
@@ -330,9 +332,11 @@ class Roster:
         return passed if self.room(entry) else max(passed, Fullness.FULL)
 
     def view(self, number: int, state: NodeState, settled: bool = True) -> NodeView:
-        """For placement.  A node whose space is not known gets nothing; one whose disk is in trouble counts as suspect.
-        One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
-        another copy.  No drain is recorded for that, so it ends when the disk takes writes again."""
+        """
+        A node as placement sees it.  A node whose space is not known gets nothing; one whose disk is in trouble counts
+        as suspect.  One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
+        another copy.  No drain is recorded for that, so it ends when the disk takes writes again.
+        """
         entry = self._entries[number]
         if entry.disk_state is DiskState.READ_ONLY and state in (NodeState.ALIVE, NodeState.SUSPECT):
             state = NodeState.DRAINED
@@ -357,7 +361,7 @@ class Roster:
         )
 
     def info(self, number: int, state: NodeState) -> ChunkServerInfo:
-        """For status."""
+        """A node's entry in the status."""
         entry = self._entries[number]
         return ChunkServerInfo(
             name=entry.record.name,

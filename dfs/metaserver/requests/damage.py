@@ -48,7 +48,10 @@ _WORDS = {
 
 
 class DamageRequests:
-    """:param leading: the present leadership; raises NotLeader or Unavailable.
+    """
+    Handles reports of damage and health, and judges quarantined replicas.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
     """
 

@@ -72,7 +72,10 @@ class View:
 
 
 class StatusRequests:
-    """:param raft: Raft's own view, from memory.
+    """
+    Handles the requests for this member's status and checkpoints.
+
+    :param raft: Raft's own view, from memory.
     :param leader: the present leadership of this server, or None.
     """
 
@@ -99,12 +102,15 @@ class StatusRequests:
         self._ticker.start(now=True)
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Stop the ticker.  Idempotent."""
         self._ticker.stop()
 
     @property
     def cluster_time_ms(self) -> int:
-        """As last seen in the tables.  At least 1: a session that is born at 0 would count as forgotten."""
+        """
+        The cluster time last seen in the tables.  It is at least 1, because a session created at 0 would count as
+        expired.
+        """
         return max(1, self._view.head.time_ms) if self._view is not None else 1
 
     def _tick(self, _ticks: int) -> None:
@@ -189,7 +195,7 @@ class StatusRequests:
             self._services.roster.keep({number for number, _ in self._view.nodes})
 
     def _look(self, store: IKeyValueStore) -> View:
-        """On the thread of the tables."""
+        """Read what the status needs from the tables.  Runs on their thread."""
         machine, length = self._services.machine, store.length() // MIB * MIB
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         labels = tuple(queries.labels(store).values())

@@ -374,7 +374,9 @@ class LeaderCaller:
             self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
 
     def _answered(self, request: object, answer: object, connection: IConnection, address: str) -> None:
-        """Update the route from an answer.  Its sender is the leader, unless any member answers such a request."""
+        """
+        Update the route from an answer.  Its sender is the leader, unless the request is one that followers answer too.
+        """
         if isinstance(answer, Members) and answer.leader == answer.node:
             self._learnt(answer)
         elif isinstance(answer, Status):

@@ -281,7 +281,7 @@ class Connection(Protocol):
             self._service.message_received(self, frame.body)
 
     def _ping_came(self, frame: Frame) -> None:
-        """It showed that the peer is alive, which dataReceived has noted."""
+        """Do nothing: dataReceived has already noted that the peer is alive."""
 
     def _unexpected_came(self, frame: Frame) -> None:
         raise BadRequest(f"{frame.type.name} after Hello")

@@ -48,7 +48,7 @@ class ReportDamage:
 
 @record
 class Echo:
-    """Any server answers it on any connection, with the same bytes: it shows whether large packets pass."""
+    """A probe for whether large packets pass.  Any server returns the same bytes, on any connection."""
 
     padding: Annotated[bytes, Blob(ECHO_LENGTH)]
 
@@ -140,8 +140,10 @@ class JudgeQuarantined:
 
 
 class QuarantineVerdict(enum.IntEnum):
-    """KEEP it; ADMIT it, for it is whole and its chunk is short; DELETE it, for its time is over and its chunk has its
-    full replication elsewhere, or belongs to a file that has ended."""
+    """
+    What to do with a quarantined replica.  KEEP leaves it.  ADMIT: it is intact and its chunk is under-replicated.
+    DELETE: its time is over, and its chunk is fully replicated elsewhere or its file is gone.
+    """
 
     KEEP = 1
     ADMIT = 2
@@ -150,7 +152,7 @@ class QuarantineVerdict(enum.IntEnum):
 
 @record
 class QuarantineJudged:
-    """One a replica, in order."""
+    """The verdict for each quarantined replica, in order."""
 
     verdicts: Annotated[tuple[QuarantineVerdict, ...], AtMost(MAX_COMMITS)]
 

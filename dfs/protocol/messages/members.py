@@ -27,7 +27,7 @@ class GetUnderstood:
 
 @record
 class Understood:
-    """All up to this level; see dfs.metaserver.cluster.feature_level."""
+    """The highest feature level that a member supports; see dfs.metaserver.cluster.feature_level."""
 
     level: U16
 
@@ -46,7 +46,8 @@ class GetRoom:
 
 @record
 class RoomFound:
-    """Whether it has little; see dfs.metaserver.cluster.disk_space.
+    """
+    Whether a member is short of disk space; see dfs.metaserver.cluster.disk_space.
 
     :ivar is_converting: its tables to another engine; see dfs.metaserver.cluster.store_growth.
     """
@@ -100,7 +101,7 @@ class MemberInfo:
 
 @record
 class Members:
-    """As ``node`` knows them in ``term``; ``leader`` is a name or None, ``last_index`` the end of its log."""
+    """The members as ``node`` knows them in ``term``.  ``last_index`` is the end of its log."""
 
     node: NodeName
     leader: NodeName | None
@@ -141,7 +142,10 @@ class GetStatus:
 
 @record
 class MetaMember:
-    """``disk`` is what the answerer knows: its own, and as the leader what the others last told it."""
+    """
+    A metadata server in the status.  ``disk`` is what the answerer knows: its own, and as the leader what the others
+    last told it.
+    """
 
     name: NodeName
     address: Address

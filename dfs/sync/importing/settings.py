@@ -39,9 +39,10 @@ PERIODS = {"Days": DAY_MS, "Years": DAY_MS * 1461 // 4}
 @frozen
 class Setting(ABC, Generic[T]):
     """
-    A bucket setting that an import copies.  :cvar is_late: it could get in the way of the first copy, so it is made
-    after that.  :cvar is_harmful: it would delete or publish files that the folder has of its own.
+    A bucket setting that an import copies.
 
+    :cvar is_late: it could get in the way of the first copy, so it is made after that.
+    :cvar is_harmful: it would delete or publish files that the folder has of its own.
     :ivar left_out: is told of each part that dfs cannot express.
     """
 

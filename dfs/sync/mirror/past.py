@@ -132,9 +132,7 @@ async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
 
 
 async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
-    """
-    The loaded state, or None if it is missing, damaged or from before the first finished round.  An earlier one may be.
-    """
+    """The loaded state, or None if it is missing, damaged or not that of a finished round."""
     try:
         state = await loading
     except StateDamaged:
