@@ -109,9 +109,7 @@ _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 
 PAGE = 1000
 MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
-MAX_TEMPORARY = 256
-"""The same for temporary keys, which come by thousands.  A client has cycles, so one that is kept for long is freed
-only by the rare full collection."""
+MAX_TEMPORARY = 256  # the same for temporary keys, which come by thousands
 CLOSING = 0.5  # seconds that the ends of connections are waited for
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Protocol, TypeVar
+from weakref import proxy
 
 from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
@@ -184,7 +186,7 @@ class Context:
 
     @policies.default
     def _policies(self) -> Policies:
-        return Policies(self.runtime.reactor.seconds, self.ask)
+        return Policies(self.runtime.reactor.seconds, partial(Context.ask, proxy(self)))  # a cycle would be freed late
 
     async def log_in(self) -> None:
         """Find the login to use.  Call this before the first request.  Raises Unavailable, SettingError."""

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
+from weakref import proxy
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
@@ -127,55 +128,59 @@ def error_of(refusal: Refusal) -> DFSError:
 
 
 class SharedRequests:
-    """Batches one client's requests for small files."""
+    """Batches one client's requests for small files.
+
+    Its coalescers refer to it weakly.  A gateway has a client for each temporary key, and with a cycle each would stay
+    until the rare full collection of garbage.  Whoever waits for a part holds this object meanwhile.
+    """
 
     def __init__(self, context: Context) -> None:
         self.context = context
         self._ranked: tuple[tuple[Replica, ...], float, list[Replica]] = ((), 0.0, [])
-        reactor = context.runtime.reactor
+        reactor, cls, weak = context.runtime.reactor, type(self), proxy(self)
         self._creates: Coalescer[SmallUpload, BegunUpload | Refusal] = Coalescer(
-            reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_creates, weak), _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
-            reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
-            ahead=lambda: self._under_way,
+            reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
+            ahead=lambda: weak._under_way,
         )  # fmt: skip
         self._under_way = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = {False: 0.0, True: 0.0}  # the leader does not know ReserveUploads, or not with a scheme
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
-            reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
-            MAX_BATCH, PUTS_AT_ONCE,
+            reactor, partial(cls._send_puts, weak), lambda part: part.placement, lambda part: part.chunk.length,
+            MAX_TOGETHER, MAX_BATCH, PUTS_AT_ONCE,
         )  # fmt: skip
         self._medium_puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(  # apart, so that no small file waits
-            reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
-            MAX_MEDIUM, PUTS_AT_ONCE,
+            reactor, partial(cls._send_puts, weak), lambda part: part.placement, lambda part: part.chunk.length,
+            MAX_TOGETHER, MAX_MEDIUM, PUTS_AT_ONCE,
         )  # fmt: skip
         self._shard_puts: Coalescer[CodedPut, CommitShards | Refusal] = Coalescer(
             reactor, partial(put_shards, context), lambda part: part.begun.placement, lambda part: part.whole.length,
             MAX_TOGETHER, MAX_MEDIUM, CODED_AT_ONCE,
         )  # fmt: skip
         self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
-            reactor, self._send_finishes, lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_finishes, weak), lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._shared_puts: Coalescer[SharedPut, FinishOutcome | None] = Coalescer(
             reactor, partial(put_shared, context), lambda part: part.begun.placement, _shared_bytes, MAX_TOGETHER,
             ASKED_BYTES, CODED_AT_ONCE,
         )  # fmt: skip
         self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
-            reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_commits, weak), lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
         )
         self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
             lambda: Coalescer(
-                reactor, self._send_gets, lambda part: None, lambda part: part.length, MAX_TOGETHER, MAX_BATCH,
-                GETS_AT_ONCE,
+                reactor, partial(cls._send_gets, weak), lambda part: None, lambda part: part.length, MAX_TOGETHER,
+                MAX_BATCH, GETS_AT_ONCE,
             )
         )  # fmt: skip
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
-            reactor, self._send_deletes, lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_deletes, weak), lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._opens: Coalescer[GetFile, OpenedFile] = Coalescer(
-            reactor, self._send_opens, lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_opens, weak), lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
         )
 
     # ---- what one file asks for
