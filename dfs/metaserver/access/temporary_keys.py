@@ -10,8 +10,9 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.policy_rights import narrowed, with_policies, without_admin, without_managing
-from dfs.protocol.errors import Forbidden, PermissionDenied
-from dfs.protocol.messages import MoveMirror, Person, Provider, SetExpiry, User
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages import MoveMirror, Person, Provider, RenameFolder, RestoreSettings, SetExpiry, User
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
@@ -66,10 +67,19 @@ class TemporaryKeys:
 
 
 def check_reach(token: bytes, request: object) -> None:
-    """Rules of expiry and mirrors need no right ``manage``, but would act long after the key's end."""
-    if isinstance(request, SetExpiry | MoveMirror) and session_tokens.read(token).reach is Reach.FILES:
-        sentence = "permission denied: a temporary key cannot change lifecycle rules or mirrors"
-        raise Forbidden(sentence, "use a lasting key")
+    """Rules of expiry and mirrors need no right ``manage``, but would act long after the key's end.  Such rules
+    are among the settings that an undo or a rename brings to a top folder."""
+    match request:
+        case SetExpiry() | MoveMirror():
+            what = "change lifecycle rules or mirrors"
+        case RestoreSettings():
+            what = "restore the settings of a folder"
+        case RenameFolder(folder=folder, target=target) if (folder, target) == (top_folder(folder), top_folder(target)):
+            what = "rename a top folder"
+        case _:
+            return
+    if session_tokens.read(token).reach is Reach.FILES:
+        raise PermissionDenied(f"permission denied: a temporary key cannot {what}", "use a lasting key")
 
 
 def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> User:
