@@ -36,3 +36,13 @@ def check_parallel(parallel: int) -> None:
     """Raises BadRequest unless ``parallel`` is from 1 to MAX_PARALLEL."""
     if not 1 <= parallel <= MAX_PARALLEL:
         raise BadRequest(f"parallel must be from 1 to {MAX_PARALLEL}, not {parallel}")
+
+
+def check_length(what: str, text: str, most: int) -> None:
+    """For an argument that has to fit a field of so many bytes.  Raises BadName."""
+    try:
+        length = len(text.encode())
+    except UnicodeError:
+        raise BadName(f"the {what} is not text", "give it in UTF-8") from None
+    if length > most:
+        raise BadName(f"the {what} is too long", f"give one of up to {most:,} bytes")

@@ -9,10 +9,20 @@ from contextlib import suppress
 from dfs.client.admin.users import issued
 from dfs.client.context import Context
 from dfs.client.errors import BadName, FileNotFound
+from dfs.client.names import check_length
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES
-from dfs.protocol.messages.sign_on import MAX_LIFETIME_MS, SIGN_IN_LIFETIME_MS, is_provider_name
+from dfs.protocol.messages.sign_on import (
+    MAX_AUTHORITY,
+    MAX_CLAIM,
+    MAX_CLAIM_VALUE,
+    MAX_CLIENT_ID,
+    MAX_LIFETIME_MS,
+    MAX_SCOPE,
+    SIGN_IN_LIFETIME_MS,
+    is_provider_name,
+)
 from dfs.protocol.messages.users import MAX_CHOSEN
 from dfs.protocol.security.logins import Login
 
@@ -51,6 +61,7 @@ class Providers:
         given = m.Provider(name, issuer, client_id, parsed, m.Endpoints(), scope, name_claim, lifetime_ms, authority)
         _check(given, secret)
         provider: m.Provider = await self._context.runtime.threads.run(discovered, given)
+        check_length("scope", provider.scope, MAX_SCOPE)
         await self._set(m.Registration(provider, secret.encode()), revoke=False)
         return provider
 
@@ -101,3 +112,9 @@ def _check(provider: m.Provider, secret: str) -> None:
         raise BadName("a sign-in cannot last that long", "choose a time of up to 7 days")
     if not secret.isprintable() or len(secret.encode()) > MAX_CHOSEN:
         raise BadName("this cannot be a client secret", f"give one line of up to {MAX_CHOSEN} bytes")
+    check_length("client id", provider.client_id, MAX_CLIENT_ID)
+    check_length("name claim", provider.name_claim, MAX_CLAIM)
+    check_length("authority", provider.authority, MAX_AUTHORITY)
+    for rule in provider.rules:
+        check_length("claim of a rule", rule.claim, MAX_CLAIM)
+        check_length("value of a rule", rule.value, MAX_CLAIM_VALUE)

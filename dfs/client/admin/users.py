@@ -15,13 +15,14 @@ from attrs import evolve
 from dfs.client.context import Context
 from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFailed
 from dfs.client.iam.policies import action_names, combined, exact_policy
-from dfs.client.names import check_name
+from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, policy_of_key
 from dfs.protocol.messages.public import merged
+from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token, key_number
@@ -89,6 +90,7 @@ def _policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
 
 def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) -> m.KeyWish:
     """Raises BadRequest."""
+    check_length("label", label, MAX_LABEL)
     lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
     return m.KeyWish(lifetime_ms, label, None if allow is None else _policy("", allow))
 

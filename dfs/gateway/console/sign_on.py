@@ -55,7 +55,7 @@ class SignOn:
     async def _begin_device_flow(self, given: object) -> Document:
         issuer = await self._directory.issuer(argument(given, "provider", str) or await self._only_provider())
         with _own_hints():
-            return asdict(await flows.begin_device_flow(issuer))
+            return asdict(await flows.begin_device_flow(issuer, self._services.runtime.entropy(32)))
 
     async def _only_provider(self) -> str:
         names = [name for name, each in (await self._directory.issuers()).items() if each.provider.endpoints.device]
@@ -70,7 +70,7 @@ class SignOn:
     async def _poll(self, given: object) -> Document:
         issuer = await self._directory.issuer(argument(given, "provider", str))
         with _own_hints():
-            found = await flows.poll(issuer, argument(given, "device_code", str))
+            found = await flows.poll(issuer, argument(given, "device_code", str), argument(given, "verifier", str))
             if isinstance(found, flows.Pending):
                 return {"login": None, "slow_down": found.slow_down}
             return {"login": await _line(self._services, await self._admit(issuer.provider, found))}

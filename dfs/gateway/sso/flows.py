@@ -1,4 +1,4 @@
-"""Signing in: by an authorization code with PKCE (RFC 7636), or by the device flow (RFC 8628).
+"""Signing in: by an authorization code or by the device flow (RFC 8628), both with PKCE (RFC 7636).
 
 No gateway remembers a sign-in that has begun.  The browser keeps a random *seed*, from which state, nonce and code
 verifier follow.  The functions raise PermissionDenied, BadRequest and Unavailable.
@@ -23,6 +23,7 @@ from dfs.protocol.errors import BadRequest, DFSError, PermissionDenied, Unavaila
 from dfs.protocol.messages import Person
 
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
+MAX_WAIT = 3600  # seconds for a person to confirm a code
 
 
 @frozen
@@ -45,8 +46,7 @@ class CodeFlow:
             "scope": provider.scope,
             "state": self._derived("state"),
             "nonce": self._derived("nonce"),
-            "code_challenge": _base64(hashlib.sha256(self._derived("verifier").encode()).digest()),
-            "code_challenge_method": "S256",
+            **_challenge(self._derived("verifier")),
         }
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
 
@@ -83,6 +83,7 @@ class DeviceCode:
     url: str
     interval: int
     expires_in: int
+    verifier: str = field(repr=False)
 
 
 @frozen
@@ -92,22 +93,25 @@ class Pending:
     slow_down: bool
 
 
-async def begin_device_flow(issuer: Issuer) -> DeviceCode:
-    provider = issuer.provider
+async def begin_device_flow(issuer: Issuer, entropy: bytes) -> DeviceCode:
+    """RFC 8628 has no PKCE, but Keycloak can demand it here too.  Other providers must ignore it (3.1)."""
+    provider, verifier = issuer.provider, _base64(entropy)
     if not provider.endpoints.device:
         raise BadRequest(f"the provider {provider.name} has no device flow", "get temporary keys from the console")
-    fields = _granted(issuer, await issuer.post(provider.endpoints.device, scope=provider.scope))
+    answer = await issuer.post(provider.endpoints.device, scope=provider.scope, **_challenge(verifier))
+    fields = _granted(issuer, answer)
     url = fields.get("verification_uri_complete") or fields.get("verification_uri") or fields.get("verification_url")
     code, shown = fields.get("device_code"), fields.get("user_code")
     if not (isinstance(url, str) and isinstance(code, str) and isinstance(shown, str)):
         raise Unavailable(f"the provider {provider.name} answered without a code")
-    interval, expires_in = _seconds(fields.get("interval"), 5, 60), _seconds(fields.get("expires_in"), 600, 3600)
-    return DeviceCode(provider.name, code, shown, url, interval, expires_in)
+    interval, expires_in = _seconds(fields.get("interval"), 5), _seconds(fields.get("expires_in"), 600)
+    return DeviceCode(provider.name, code, shown, url, interval, expires_in, verifier)
 
 
-async def poll(issuer: Issuer, device_code: str) -> Person | Pending:
+async def poll(issuer: Issuer, device_code: str, verifier: str) -> Person | Pending:
+    form = {"grant_type": DEVICE_GRANT, "device_code": device_code, "code_verifier": verifier}
     try:
-        answer = await issuer.post(issuer.provider.endpoints.token, grant_type=DEVICE_GRANT, device_code=device_code)
+        answer = await issuer.post(issuer.provider.endpoints.token, **form)
     except Unavailable:
         return Pending(slow_down=True)  # RFC 8628, 3.5
     if (error := answer.fields.get("error")) in ("authorization_pending", "slow_down"):
@@ -126,12 +130,15 @@ async def _person(issuer: Issuer, answer: Answer, nonce: str | None) -> Person:
         raise BadToken("the token was issued to another client")
     needed = {provider.name_claim or "preferred_username", *(rule.claim for rule in provider.rules)}
     if provider.endpoints.userinfo and not all(any(values_of(claims, name)) for name in needed):
-        claims = await _with_userinfo(issuer, claims, str(tokens.get("access_token")))
+        claims = await _with_userinfo(issuer, claims, tokens)
     return person_of(provider, claims)
 
 
-async def _with_userinfo(issuer: Issuer, claims: Claims, access_token: str) -> Claims:
+async def _with_userinfo(issuer: Issuer, claims: Claims, tokens: Mapping[str, Any]) -> Claims:
     """Many providers keep groups and names out of their ID tokens (OpenID Connect Core 1.0, 5.4)."""
+    if not (access_token := tokens.get("access_token")) or str(tokens.get("token_type")).lower() != "bearer":
+        hint = "ask an admin to check the client's type of token there"
+        raise BadToken(f"the provider {issuer.provider.name} gave no bearer token", hint)
     answer = await issuer.call(issuer.provider.endpoints.userinfo, headers={"Authorization": f"Bearer {access_token}"})
     if (more := _granted(issuer, answer)).get("sub") != claims["sub"]:
         raise BadToken(f"the provider {issuer.provider.name} described another person than its token names")
@@ -155,8 +162,12 @@ def _refusal(issuer: Issuer, fields: Mapping[str, Any]) -> DFSError:
     return PermissionDenied(f"the provider {issuer.provider.name} refused the sign-in: {reason!r:.200}", hint)
 
 
-def _seconds(value: object, default: int, most: int) -> int:
-    return min(value, most) if isinstance(value, int) and value > 0 else default
+def _seconds(value: object, default: int) -> int:
+    return min(value, MAX_WAIT) if isinstance(value, int) and value > 0 else default
+
+
+def _challenge(verifier: str) -> dict[str, str]:
+    return {"code_challenge": _base64(hashlib.sha256(verifier.encode()).digest()), "code_challenge_method": "S256"}
 
 
 def _base64(data: bytes) -> str:

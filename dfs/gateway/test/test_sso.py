@@ -229,6 +229,19 @@ class AddingTests(ProviderCase):
             self.assertRaises(BadRequest, self.add)
         self.assertEqual(self.wait(self.fs.providers.list()), [self.added])
 
+    def test_long_arguments(self):
+        """The refusal says which one is too long."""
+        for what, options in {
+            "client id": {"client": "é" * 128},
+            "scope": {"scope": "x" * 510},  # openid is added
+            "name claim": {"name_claim": "x" * 256},
+            "claim of a rule": {"rules": f"{'x' * 256}=staff:a"},
+            "value of a rule": {"rules": f"groups={'x' * 513}:a"},
+            "authority": {"authority": "x" * 20_000},
+        }.items():
+            self.assertEqual(self.assertRaises(BadRequest, self.add, **options).message, f"the {what} is too long")
+        self.add(f"{'x' * 255}={'x' * 512}:a", client="x" * 255)
+
     def test_answers_are_bounded(self):
         """A redirect is not followed, and a long or slow answer is cut off."""
         def trickle(stream):
@@ -250,11 +263,12 @@ class SignInTests(ProviderCase):
         body = json.dumps({"provider": "id", "redirect": "http://console/sso/id"} | given).encode()
         return self.ask("POST", API + route, body, {"X-Dfs-Token": "x"})
 
-    def sign_in(self, response=(), claims=(), **given):
+    def sign_in(self, response=(), claims=(), tokens=(), **given):
         begun = json.loads(self.post("sso-begin").content)
         self.query = dict(parse_qsl(urlsplit(begun["url"]).query))
         token = self.provider.token(**{"nonce": self.query["nonce"], **dict(claims)})
-        self.provider.answers["/token"] = {"id_token": token, "access_token": "access"}
+        usual = {"id_token": token, "access_token": "access", "token_type": "bearer"}
+        self.provider.answers["/token"] = usual | dict(tokens)
         response = urlencode({"code": "c", "state": self.query["state"], **dict(response)})
         return self.post("login", **{"seed": begun["seed"], "response": response} | given)
 
@@ -294,6 +308,23 @@ class SignInTests(ProviderCase):
         for subject, status in (("7", 200), ("8", 403)):
             self.provider.answers["/userinfo"] = {"sub": subject, "groups": ["staff"]}
             self.assertEqual(self.sign_in(claims={"groups": None}).status, status)
+
+    def test_userinfo_needs_a_bearer_token(self):
+        """A token of an unknown type is not used (Core 3.1.3.3)."""
+        for tokens in ({"token_type": "DPoP"}, {"access_token": None}):
+            self.assertIn(b"no bearer token", self.sign_in(claims={"groups": None}, tokens=tokens).content)
+        self.assertNotIn("/userinfo", [path for path, _, _ in self.provider.asked])
+
+    def test_device_request(self):
+        """It has PKCE and no secret in its form, and a long interval is obeyed (RFC 8628, 3.5)."""
+        code = {"device_code": "d", "user_code": "U", "verification_uri": "there", "interval": 90}
+        self.provider.answers["/device_authorization"] = code
+        self.post("sso-poll", **(begun := json.loads(self.post("sso-device").content)))
+        first, second = (form for _, _, form in self.provider.asked[-2:])
+        challenge = base64url_encode(hashlib.sha256(second["code_verifier"].encode()).digest()).decode()
+        self.assertEqual((first["code_challenge"], first["code_challenge_method"]), (challenge, "S256"))
+        self.assertNotIn("client_secret", first)
+        self.assertEqual(begun["interval"], 90)
 
     def test_keys_and_links_end_with_the_sign_in(self):
         """What a person hands out lasts no longer, and says so."""

@@ -1,5 +1,6 @@
 """Temporary keys from AssumeRole, as boto3 gets and uses them."""
 
+import gc
 import json
 from urllib.parse import urlencode
 
@@ -11,9 +12,11 @@ from botocore.exceptions import ClientError
 from urllib3 import encode_multipart_formdata
 
 from dfs.client.api import MAX_TEMPORARY
-from dfs.client.errors import PermissionDenied
+from dfs.client.context import Context
+from dfs.client.errors import BadName, PermissionDenied
+from dfs.client.small.coalesce import Coalescer
 from dfs.gateway.test.simulated import BOX, URL, GatewayCase, outcome
-from dfs.protocol.messages import Person
+from dfs.protocol.messages import Done, ExpiryRule, Person, RestoreSettings
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.session_tokens import Reach
 
@@ -125,6 +128,23 @@ class AssumeRoleTests(TemporaryKeyCase):
             put = self.boto(keys).put_bucket_lifecycle_configuration
             self.assertEqual(outcome(put, LifecycleConfiguration={"Rules": [rule]}), code)
 
+    def test_brings_no_lifecycle_rule(self):
+        """Neither a rename nor an undo gives a folder a rule, and the audit log has the refusals."""
+        fs = self.fs.acting_as(self.assume(self.keys)[2])
+        self.wait(self.fs.folders.set_expiry("box/", [ExpiryRule("box/", 86400_000)]))
+        self.wait(fs.folders.rename("box/a/", "box/c/"))
+        self.assertRaises(PermissionDenied, self.wait, fs.folders.rename("box/", "other/"))
+        restoring = fs._context.mutate(lambda operation: RestoreSettings(operation, "box/", 1), Done)
+        self.assertRaises(PermissionDenied, self.wait, restoring)
+        self.assertRaises(PermissionDenied, self.wait, fs.folders.set_expiry("box/", ()))
+        for request in ("RenameFolder", "RestoreSettings", "SetExpiry"):
+            self.assertEqual(self.audited(request)["outcome"], "PermissionDenied")
+
+    def test_long_label(self):
+        """The refusal names the limit."""
+        error = self.assertRaises(BadName, self.wait, self.fs.users.temporary_key(label="é" * 33))
+        self.assertIn("64 bytes", error.hint)
+
     def test_object_within_a_prefix(self):
         """A policy may name a single object that one of its prefixes covers, as Lakekeeper's do."""
         self.assertEqual(self.reads(self.assume(self.keys, Policy=policy("box/a/", "box/a/*"))), ["", "AccessDenied"])
@@ -209,6 +229,27 @@ class AssumeRoleTests(TemporaryKeyCase):
         lasting, oldest, *_ = map(self.fs.acting_as, [self.ann[0], *tokens])
         self.assertIs(self.fs.acting_as(self.ann[0]), lasting)
         self.assertIsNot(self.fs.acting_as(tokens[0]), oldest)
+
+    def test_displaced_clients_are_freed(self):
+        """They do not wait for a full collection of garbage, which is rare in a gateway."""
+        def live():
+            return sum(type(each) in (Context, Coalescer) for each in gc.get_objects())
+
+        gc.freeze()  # what other tests have left would take seconds to walk
+        self.addCleanup(gc.unfreeze)
+        own = self.wait(self.gateway.services.client())
+        tokens = [self.wait(self.fs.users.temporary_key()).session_token for _ in range(MAX_TEMPORARY)]
+        list(map(own.acting_as, tokens))
+        keys = self.assume(self.ann)
+        gc.collect()
+        before = live()
+        self.boto(keys).put_object(**BOX, Key="a/1", Body=b"y")
+        self.assertEqual(self.reads(keys), ["", "AccessDenied"])
+        gc.collect()
+        gc.disable()
+        self.addCleanup(gc.enable)
+        list(map(own.acting_as, tokens))
+        self.assertLessEqual(live(), before)
 
     def test_audit(self):
         """The log ties a key to its user, its parent and its session's name."""

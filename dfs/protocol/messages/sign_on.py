@@ -12,17 +12,20 @@ from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES, NamedPolicy, PolicyName
-from dfs.protocol.messages.users import MAX_CHOSEN, SessionToken, UserName, Word
+from dfs.protocol.messages.users import MAX_CHOSEN, SessionToken, UserName
 
 MAX_PROVIDERS = 8
 MAX_AUTHORITY = 16 << 10  # bytes of PEM
 MAX_REASON = 300
+MAX_CLAIM = MAX_CLIENT_ID = 255
+MAX_CLAIM_VALUE = MAX_SCOPE = 512
+MAX_LABEL = 64
 MAX_LIFETIME_MS = 7 * 86400_000
 DEFAULT_LIFETIME_MS = 3600_000
 SIGN_IN_LIFETIME_MS = 12 * 3600_000
 
 ProviderName = Annotated[str, Text(20)]
-ClaimName = Annotated[str, Text(255)]
+ClaimName = Annotated[str, Text(MAX_CLAIM)]
 Url = Annotated[str, Text(1024)]
 ClientSecret = Annotated[bytes, Blob(MAX_CHOSEN)]
 
@@ -36,7 +39,7 @@ class ClaimRule:
     """Whoever has this value in this claim gets the policy.  A ``*`` at the end of the value stands for any rest."""
 
     claim: ClaimName
-    value: Annotated[str, Text(512)]
+    value: Annotated[str, Text(MAX_CLAIM_VALUE)]
     policy: PolicyName
 
     @property
@@ -73,10 +76,10 @@ class Provider:
 
     name: ProviderName
     issuer: Url = ""
-    client_id: Annotated[str, Text(255)] = ""
+    client_id: Annotated[str, Text(MAX_CLIENT_ID)] = ""
     rules: Annotated[tuple[ClaimRule, ...], AtMost(MAX_CLAIM_RULES)] = ()
     endpoints: Endpoints = Endpoints()
-    scope: Annotated[str, Text(512)] = "openid"
+    scope: Annotated[str, Text(MAX_SCOPE)] = "openid"
     name_claim: ClaimName = ""
     lifetime_ms: U64 = SIGN_IN_LIFETIME_MS
     authority: Annotated[str, Text(MAX_AUTHORITY)] = ""
@@ -145,7 +148,7 @@ class KeyWish:
     """What is asked of a temporary key.  ``lifetime_ms`` 0 is the default; ``label`` appears in the audit log."""
 
     lifetime_ms: U64 = 0
-    label: Word = ""
+    label: Annotated[str, Text(MAX_LABEL)] = ""
     policy: NamedPolicy | None = None
 
 
