@@ -1,4 +1,4 @@
-"""The mirrors of a cluster: copies of top folders in other places (doc/offsite-backup.md).
+"""The mirrors of a cluster: copies of top folders in other places (doc/backups.md).
 
 This module manages them.  dfs.sync.mirror does the copying; it is built on the client, so it is imported late.
 """

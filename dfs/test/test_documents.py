@@ -35,11 +35,11 @@ def broken_links(path: Path) -> list[str]:
 
 
 class LinkTests(SynchronousTestCase):
-    """README.md, CHANGELOG.md and everything under doc/."""
+    """The pages at the top of the repository, and everything under doc/."""
 
     def test_links_resolve(self) -> None:
         """Each relative link leads to a file, and to a heading in it where it names one."""
-        documents = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "doc").rglob("*.md"))]
+        documents = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "doc").rglob("*.md"))]
         self.assertEqual([f"{path.name}: {link}" for path in documents for link in broken_links(path)], [])
 
     def test_broken_links_are_seen(self) -> None:

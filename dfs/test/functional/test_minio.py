@@ -108,7 +108,7 @@ class MinioTests(GuideCase):
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the profile counts before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        profile, first, check, restore, take_over, *second_site, users = self.blocks("offsite-backup.md")
+        profile, first, check, restore, take_over, *second_site, users = self.blocks("backups.md")[:9]
         self.assertIn("): current", self.type(profile + first)[0])
         self.assertEqual(self.type(check), ("4 same\n", ""))
         self.refused_name()

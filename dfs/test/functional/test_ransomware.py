@@ -1,4 +1,4 @@
-"""doc/ransomware.md, typed as it is written: all files are overwritten, that is mirrored, and the source is lost."""
+"""doc/backups.md, typed as it is written: all files are overwritten, that is mirrored, and the source is lost."""
 
 import os
 from datetime import UTC, datetime
@@ -49,7 +49,7 @@ class RansomwareCase(GuideCase):
 class SecondClusterTests(RansomwareCase):
     def test_good_files_come_back(self):
         """They do from a copy that the first site pushed, whatever its login tries, and from one that was pulled."""
-        prepare, push, restore = self.blocks("ransomware.md")[:3]
+        prepare, push, restore = self.blocks("backups.md")[9:12]
         first, second = self.dir, self.dir + "2"
         for self.dir in (first, second):
             self.addCleanup(self.run_dfs, "cluster", "down", "--dir", self.dir)
@@ -101,7 +101,7 @@ class VersionedBucketTests(RansomwareCase):
         Path(self.folder, ".aws/config").write_text(profile("offsite", *MIRROR_KEYS) + profile("rescue", *KEYS))
         for alias, keys in {"offsite": KEYS, "mirror": MIRROR_KEYS}.items():
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
-        prepare, run, restore = self.blocks("ransomware.md")[3:]
+        prepare, run, restore = self.blocks("backups.md")[12:]
         self.type(prepare)
         self.dfs("cluster", "up", "-m", "1", "-s", "1", "--no-gateway")
         self.store(GOOD, "good")
