@@ -197,7 +197,7 @@ class Client:
 
     @property
     def login(self) -> Login | None:
-        """The one that was given or found; None for a guest."""
+        """The login that was given or found, or None for a guest."""
         return self._context.search.login
 
     def change_login(self, login: Login) -> None:
@@ -241,7 +241,7 @@ class Client:
 
     @property
     def membership(self) -> Membership:
-        """Who belongs to the metadata cluster."""
+        """Add, promote and remove metadata servers."""
         return Membership(self._context)
 
     # ---- writing ---------------------------------------------------------------------------
@@ -776,13 +776,13 @@ def known_meta(client: Client) -> tuple[str, ...]:
 
 
 def use_disk_keys(client: Client, keys: DiskKeys | None) -> None:
-    """Let it read the files of encrypted disks on this machine itself."""
+    """Give a client the keys with which it reads this machine's encrypted disks directly."""
     if client._context.local_files is not None:
         client._context.local_files.disk_keys = keys
 
 
 def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, options: ClientOptions | None) -> Context:
-    """What one client's operations share.  Nothing is connected yet."""
+    """Build the state that a client's operations share.  Nothing is connected yet."""
     options = options or ClientOptions()
     identity = Identity(Role.CLIENT, f"client-{runtime.entropy(6).hex()}", b"", runtime.entropy(16), b"")
     is_real = isinstance(disk, RealDisk)  # a simulated machine has none of this one's logins

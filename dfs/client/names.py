@@ -14,7 +14,7 @@ _BUCKET = re.compile(r"(?!(\d+\.){3}\d+$)(?!.*(\.\.|\.-|-\.))[a-z0-9][a-z0-9.-]{
 
 
 def is_bucket_name(name: str) -> bool:
-    """Whether S3 allows it.  Other top folders are missing from its list of buckets."""
+    """Whether S3 allows this name for a bucket.  Other top folders are missing from its list of buckets."""
     return _BUCKET.fullmatch(name) is not None
 
 

@@ -36,7 +36,7 @@ Allow = Iterable[str | Rule]
 
 
 def parse_rule(text: str) -> Rule:
-    """``reports/:read,list``; the prefix of all names is empty, or ``*``.  Raises BadName."""
+    """Parse a rule such as ``reports/:read,list``.  An empty prefix or ``*`` means all names.  Raises BadName."""
     prefix, colon, words = text.rpartition(":")
     rights = [Right.__members__.get(word.strip().upper(), 0) for word in words.split(",")]
     if not colon or not all(rights):
@@ -56,12 +56,12 @@ def right_names(rights: int) -> list[str]:
 
 
 def show_rule(rule: Rule) -> str:
-    """As :func:`parse_rule` reads it."""
+    """Format a rule in the syntax that :func:`parse_rule` reads."""
     return f"{rule.prefix or '*'}:{','.join(right_names(rule.rights))}"
 
 
 def show_permits(holder: User | m.NamedPolicy) -> list[str]:
-    """For people: each as a rule if one says the same, or else with the actions of S3."""
+    """Format permits for display: each as a rule if an equivalent one exists, or else as S3 actions."""
     found = []
     for permit in holder.allowed:
         same = [rights for rights in range(1, 2 * Right.MANAGE) if actions_of(rights) == permit.actions]
@@ -89,7 +89,7 @@ def _policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
 
 
 def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) -> m.KeyWish:
-    """Raises BadRequest."""
+    """Build the request for a temporary key.  Raises BadRequest."""
     check_length("label", label, MAX_LABEL)
     lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
     return m.KeyWish(lifetime_ms, label, None if allow is None else _policy("", allow))
@@ -206,7 +206,7 @@ class Users:
     async def change(
         self, name: str, allow: Allow | None = None, *, admin: bool | None = None, gateway: bool | None = None
     ) -> User:
-        """``allow`` replaces all rules of the user; what is None stays as it is."""
+        """Change a user's rights.  ``allow`` replaces all rules; an argument that is None changes nothing."""
         former = (await self.get(name)).user
         user = evolve(
             former,
@@ -276,7 +276,7 @@ class Users:
         return [policy for policy in found if m.is_policy_name(policy.name)]
 
     async def policy(self, name: str) -> m.NamedPolicy:
-        """One policy.  Raises FileNotFound."""
+        """Look up a named policy.  Raises FileNotFound."""
         after = name[:-1]
         while after < name and (page := await self._policies(after)):
             for policy in page:
@@ -299,7 +299,7 @@ class Users:
         return policy
 
     async def remove_policy(self, name: str) -> None:
-        """Raises FileNotFound, and BadRequest while a user or a key has it."""
+        """Remove a named policy.  Raises FileNotFound, or BadRequest while a user or a key has it."""
         policy = m.NamedPolicy(name)
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, True), m.Done, False)
 
@@ -357,7 +357,8 @@ class Users:
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
 
     async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
-        """For gateways: what :meth:`Login.signing_key` gives the key's owner.
+        """
+        For gateways: the Signature Version 4 signing key of an access key, for one day, region and service.
 
         :raises PermissionDenied: the key is not known, or was revoked.
         :raises BadRequest: the day is not from a week ago to tomorrow.
@@ -388,7 +389,8 @@ class Users:
         return given, key
 
     async def check_signature(self, access_key_id: str, text: bytes, signature: str) -> str | None:
-        """For gateways: the id for ``acting_as`` if this is the text's signature of S3's Version 2, else None.
+        """
+        For gateways: verify an S3 Version 2 signature.  Returns the id for ``acting_as``, or None if it is wrong.
 
         :raises PermissionDenied: the key is not known, or was revoked.
         """

@@ -193,7 +193,7 @@ class Context:
         await self.search.finish(self.runtime, self.caller, self.patience)
 
     def held_up(self, lasted: float, reason: object) -> None:
-        """Something has failed for so many seconds, and will be tried again."""
+        """Record that a call has been failing for ``lasted`` seconds, and will be retried."""
         self._latest.reason, self._latest.lasted = str(reason), lasted
         self._latest.noted = self.runtime.reactor.seconds()
 

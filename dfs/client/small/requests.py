@@ -241,7 +241,7 @@ class SharedRequests:
         await self._until_done(self._commits, file)
 
     async def delete(self, file: GetFile) -> FileInfo:
-        """End a file; what it was.  Raises FileNotFound and all that metadata may say."""
+        """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers."""
         return await self._until_done(self._deletes, file)
 
     async def _until_done(self, requests: Coalescer[Part, Outcome | Refusal], part: Part) -> Outcome:
@@ -400,7 +400,7 @@ class BatchSink:
         self._over = False
 
     def attach(self, stream: IIncomingStream, most: int) -> None:
-        """The stream that it feeds on, of which ``most`` bytes are expected."""
+        """Attach the incoming stream, which may carry at most ``most`` bytes."""
         self._stream, self._most = stream, most
 
     def _give_up(self, error: DFSError) -> None:

@@ -20,7 +20,10 @@ WAIT = 3.0  # seconds; the page offers keys alone if the cluster does not answer
 
 
 class SignOn:
-    """Each method takes the JSON of a request.  They raise HttpError and DFSError."""
+    """
+    The console's routes for single sign-on.  Each method takes the JSON of a request.  They raise HttpError and
+    DFSError.
+    """
 
     def __init__(self, services: Services, directory: Directory) -> None:
         self._services, self._directory = services, directory
@@ -88,14 +91,14 @@ async def temporary_key(call: Call) -> Document:
 
 
 async def _line(services: Services, login: Login) -> str:
-    """With the addresses that the members have now, rather than those that the gateway was started with."""
+    """The text of a login, with the members' current addresses instead of those that the gateway started with."""
     members = (await (await services.client()).status()).members
     return evolve(login, meta=tuple(member.address for member in members if member.address)).line()
 
 
 @contextmanager
 def _own_hints() -> Iterator[None]:
-    """For any other refusal the console advises to ask an admin for the right."""
+    """Keep the hint of a PermissionDenied, in place of the console's usual advice to ask an admin."""
     try:
         yield
     except PermissionDenied as error:

@@ -28,7 +28,10 @@ MAX_WAIT = 3600  # seconds for a person to confirm a code
 
 @frozen
 class CodeFlow:
-    """One attempt of one browser.  The provider checks ``redirect`` against the addresses registered there."""
+    """
+    One browser's run of the authorization code flow.  The provider checks ``redirect`` against the addresses registered
+    there.
+    """
 
     issuer: Issuer
     redirect: str
@@ -51,7 +54,11 @@ class CodeFlow:
         return f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
 
     async def finish(self, response: Mapping[str, str]) -> Person:
-        """:param response: the parameters with which the provider sent the browser back."""
+        """
+        Redeem the authorization code, and return the person who signed in.
+
+        :param response: the parameters with which the provider sent the browser back.
+        """
         provider = self.issuer.provider
         state = response.get("state", "").encode()
         if not self.seed or not hmac.compare_digest(state, self._derived("state").encode()):

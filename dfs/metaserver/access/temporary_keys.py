@@ -38,7 +38,7 @@ class TemporaryKeys:
         return evolve(parent, user=key.user, secret=session_tokens.secret_of(token, parent.secret), token=token)
 
     def owner(self, token: bytes, grace_ms: int = 0) -> User:
-        """With the rights that the key has."""
+        """The user of a temporary key, limited to the key's rights."""
         key = session_tokens.read(token)
         if self._services.wall_ms() >= key.expires_ms + grace_ms:
             raise _ended(key, "has expired")
@@ -50,7 +50,10 @@ class TemporaryKeys:
         return self._remembered(token)
 
     def _rights(self, token: bytes) -> User:
-        """Whoever has a user's secret can sign any token.  So only a provider's token is believed about a person."""
+        """
+        The user and rights that a token stands for.  Anyone with a user's secret can sign any token, so claims about a
+        person are trusted only in a provider's token.
+        """
         key, accounts = session_tokens.read(token), self._services.machine.accounts
         session_tokens.secret_of(token, self._parents.login(key.parent).secret)
         user = self._parents.owner(key.parent)
@@ -83,7 +86,7 @@ def check_reach(token: bytes, request: object) -> None:
 
 
 def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> User:
-    """Raises PermissionDenied."""
+    """The rights that a provider's rules give a person.  Raises PermissionDenied."""
     names = sorted({rule.policy for rule in provider.rules if rule.condition in person.conditions})
     if not names:
         hint = "ask an admin; `dfs sso list` shows the rules"

@@ -112,7 +112,7 @@ class RemoveProvider:
 
 @record
 class ListProviders:
-    """For gateways and admins."""
+    """List the identity providers.  Only gateways and admins may ask."""
 
 
 @record
@@ -154,7 +154,7 @@ class KeyWish:
 
 @record
 class GetTemporaryKey:
-    """One that derives from the key of whoever asks.  The guard fills in ``key`` and ``token``."""
+    """Request a temporary key that derives from the caller's key.  The guard fills in ``key`` and ``token``."""
 
     wish: KeyWish
     key: U64 = 0
