@@ -1,1 +1,9 @@
-"""Benchmarks: this system beside what the machine can do, in the same run."""
+"""Benchmarks, and the tests that need root or other people's programs.  dfs.test.harness starts their clusters.
+
+s3.compare, files, failover   the tables of doc/performance.md
+scale                         those of doc/limits.md
+sides, rounds                 the systems that are compared, and how they take turns
+counts                        what an operation costs in calls, sends and syncs
+lab, chaos, upgrade           real clusters on bad links and disks, under random faults, and in an upgrade
+s3, mount                     other people's test suites and programs
+"""

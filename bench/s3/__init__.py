@@ -1,11 +1,8 @@
-"""The S3 gateway, judged by other people's programs.
+"""The S3 gateway, judged by other people's programs and measured beside other servers.
 
-clients   ordinary work with real clients, over HTTP and HTTPS
-ceph      the part of ceph/s3-tests that ceph.txt names
-speed     beside the S3 gateway of SeaweedFS; the gateway's memory
-minio     `dfs serve` beside MinIO; sides starts the two
-large     long objects in a coded bucket: pieces, CPU time and memory
-sequences seeded calls to `dfs serve` and to MinIO, compared with a model
-move      `dfs sync` from MinIO, beside rclone
-setup     what they share: the clients' installation, a cluster with a gateway
+ceph       the part of ceph/s3-tests that ceph.txt names
+sequences  seeded calls to `dfs serve` and to MinIO, compared with a model
+setup      a cluster with a gateway for HTTP and HTTPS
+compare    speed and memory beside MinIO, SeaweedFS and Garage
+load       the client of the benchmarks
 """

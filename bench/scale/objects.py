@@ -39,7 +39,7 @@ from bench.sides.side import BUCKET, Side
 
 DISKS = 4
 FOLDERS = 1000
-BODY = Random(0).randbytes(1024)
+BODY = memoryview(Random(0).randbytes(1024))
 BATCH = 5000  # objects between two notes of progress
 
 PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
@@ -81,7 +81,7 @@ class Store:
             side.start_again() if stored else side.begin()
         while stored < through_s3:
             numbers = range(stored, min(self.size, stored + BATCH))
-            speed = rate(side, "PUT", [f"{BUCKET}/{key_of(number)}" for number in numbers], BODY, 64)
+            speed = rate(side, "PUT", {f"{BUCKET}/{key_of(number)}": BODY for number in numbers}, 64)
             stored, memory = numbers.stop, max(memory, now := side.memory())
             self._progress.write_text(json.dumps([stored, memory, side.keys, side.hosts]))
             print(f"{self.title}: {stored:,} stored, {speed:.0f} a second, {now:.0f} MiB", file=sys.stderr)
@@ -112,7 +112,7 @@ class Store:
         new = [f"new/{draw.getrandbits(80):020x}" for _ in range(requests)]
         old = [key_of(draw.randrange(self.size)) for _ in range(requests)]
         for row, method, keys in ((PUT, "PUT", new), (GET, "GET", old)):
-            found[row] = rate(self.side, method, [f"{BUCKET}/{key}" for key in keys], BODY, 16)
+            found[row] = rate(self.side, method, {f"{BUCKET}/{key}": BODY for key in keys}, 16)
         folders = len({key_of(number)[:8] for number in range(min(self.size, 100 * FOLDERS))})
         found[DELIMITED] = 1000 * self._list(folders, rb"<CommonPrefixes>", Delimiter="/")
         if not turn:

@@ -2,5 +2,5 @@
 
 side       what they share, and the network namespace that they run in
 serve      `dfs serve`
-minio      MinIO
+minio, seaweedfs, garage, moosefs   the others, and how each is set up
 """

@@ -9,6 +9,7 @@ from typing import Any
 
 from bench.sides.side import Side
 from dfs.serve.members import VOTERS
+from dfs.test.harness import Process, require
 
 
 class Dfs(Side):
@@ -28,15 +29,21 @@ class Dfs(Side):
 
     def launch(self, is_new: bool = False) -> None:
         """Start all machines, without waiting for their servers."""
-        for at, (host, disks) in enumerate(zip(self.hosts, self.disks, strict=True)):
+        for at in range(len(self.hosts)):
             join = ["--join", self.command("invite")["invitation"]] if is_new and at else []
-            words = ["--any-folder", "--address", host, "--name", f"m{at}", *join, *disks]
-            self.running.append(self.cluster.start(words))
+            self.running.append(self.boot(at, *join))
             if is_new:
                 self.cluster.serving(self.running[-1])
         if is_new:
             login = self.command("login", "--s3")
             self.keys = login["access_key_id"], login["secret_access_key"]
+
+    def boot(self, machine: int, *flags: str) -> Process:
+        identity = ["--address", self.hosts[machine], "--name", f"m{machine}"]
+        return self.cluster.start(["--any-folder", *identity, *flags, *self.disks[machine]])
+
+    def mount_command(self, folder: str) -> list[str]:
+        return self.cluster.command("mount", folder, "--foreground", "--dir", self.cluster.dir)
 
     def settle(self) -> None:
         if obstacle := self.command("redundancy", "--wait")["obstacle"]:
@@ -57,3 +64,14 @@ class Dfs(Side):
         """What `dfs` prints as JSON; a list if that is several lines."""
         lines = self.cluster.dfs(*words, "--json", data=b"").splitlines()
         return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]
+
+
+class EncryptedDfs(Dfs):
+    name = "dfs, disk key"
+
+    def begin(self) -> None:
+        self.run(*self.cluster.command("disk-key", "create", "disk.key"))
+        self.cluster.environment["DFS_DISK_KEY_FILE"] = f"{self.cluster.folder}/disk.key"
+        super().begin()
+        disks = self.command("status")["chunk_servers"]
+        require(all(each["disk"]["encrypted"] for each in disks), "a disk is not encrypted")

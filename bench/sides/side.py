@@ -5,6 +5,8 @@ from __future__ import annotations
 import hmac
 import os
 import re
+import shutil
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -13,8 +15,8 @@ from pathlib import Path
 from typing import Self
 
 from dfs.gateway.s3.auth.signature import REGION, moment_of, presign
-from dfs.test.harness import DFS, Process, ServeCluster, wait
-from dfs.test.harness.processes import kill_all
+from dfs.test.harness import DFS, Process, ServeCluster, require, wait
+from dfs.test.harness.processes import TIMEOUT, kill_all
 
 BUCKET = "bench"
 PRIVATE = "10.77.0.1"  # exists only in the namespace of enter_own_network
@@ -27,6 +29,13 @@ def enter_own_network(module: str) -> None:
         setup = f'ip link set lo up && ip address add {PRIVATE}/32 dev lo && BENCH_OWN_NETWORK=1 exec "$@"'
         unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
         os.execvp("unshare", [*unshare, "sh", "-c", setup, "sh", sys.executable, "-m", module, *sys.argv[1:]])
+
+
+def installed(program: str) -> str:
+    """Its path.  Ends the benchmark if it is missing."""
+    if not (path := shutil.which(program)):
+        sys.exit(f"{program} is not on the PATH; doc/performance.md says how to install it")
+    return os.path.abspath(path)
 
 
 class Side:
@@ -69,6 +78,31 @@ class Side:
 
     def spawn(self, name: str, *command: str) -> None:
         self.running.append(self.cluster.spawn_logged(name, command))
+
+    def _attempt(self, command: Sequence[str], data: str = "") -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            command, cwd=self.cluster.folder, env=self.cluster.environment, input=data, capture_output=True, text=True,
+            check=False, timeout=TIMEOUT,
+        )  # fmt: skip
+
+    def succeeds(self, *command: str) -> bool:
+        return self._attempt(command).returncode == 0
+
+    def run(self, *command: str, data: str = "") -> str:
+        """The output of a command that must succeed."""
+        done = self._attempt(command, data)
+        require(done.returncode == 0, f"{' '.join(command)}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def mount_command(self, folder: str) -> list[str]:
+        """A command that mounts it, and stays in the foreground."""
+        raise NotImplementedError
+
+    def mount(self, name: str) -> Path:
+        self.spawn(name, *self.mount_command(folder := self.path(name)))
+        self.cluster.at_end(self.succeeds, "umount", "--lazy", folder)
+        self.until(lambda: os.path.ismount(folder))
+        return Path(folder)
 
     def logs(self) -> str:
         """The last words of its programs."""

@@ -1,0 +1,53 @@
+"""Measure several systems in alternating rounds, so that a change in the machine's speed hits all alike."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Mapping
+from statistics import median
+
+Figures = dict[str, dict[str, list[float]]]
+"""By row and column, a value for each round."""
+
+WARM_UP = 0.1
+"""The size of the first round, which is not counted, as a share of the others."""
+
+
+def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
+    """The parser's options, and those of :func:`alternate`."""
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--scale", type=float, default=1.0, help="multiplies the work of a round")
+    options = parser.parse_args()
+    if options.rounds < 1 or options.scale <= 0:
+        parser.error("--rounds and --scale must be positive")
+    return options
+
+
+def alternate(columns: Mapping[str, Callable[[int, float], dict[str, float]]], rounds: int, scale: float) -> Figures:
+    """:param columns: each is called with the number and the scale of a round, and returns a value for each row."""
+    figures: Figures = defaultdict(lambda: defaultdict(list))
+    for measure in columns.values():
+        measure(0, WARM_UP * scale)
+    for turn in range(1, rounds + 1):
+        for name in list(columns)[:: 1 if turn % 2 else -1]:
+            for row, value in columns[name](turn, scale).items():
+                figures[row][name].append(value)
+        print(table(f"after round {turn} of {rounds}", figures), file=sys.stderr)
+    return figures
+
+
+def table(corner: str, figures: Figures) -> str:
+    """The medians, in Markdown."""
+    names = list(next(iter(figures.values())))
+    lines = [f"| {corner} | {' | '.join(names)} |", "|---" + "|--:" * len(names) + "|"]
+    for row, columns in figures.items():
+        values = (median(columns[name]) for name in names)
+        lines.append(f"| {row} | {' | '.join(f'{value:,.{int(value < 20)}f}' for value in values)} |")
+    return "\n".join(lines)
+
+
+def warm(size: int) -> None:
+    """Touch and free memory.  A virtual machine hands idle pages back to its host, and their first use is slow."""
+    len(b"x" * size)

@@ -1,0 +1,45 @@
+"""SeaweedFS with three copies, told to sync.  It keeps one copy on a volume server, so each disk gets one."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+from bench.sides.side import BUCKET, Side, installed
+from dfs.test.harness import listens
+
+MASTER, FILER = 9333, 8888
+
+
+class SeaweedFS(Side):
+    """The first process also has the master, the filer and the S3 gateway.  Needs :func:`enter_own_network`."""
+
+    name = "SeaweedFS"
+
+    def __init__(self) -> None:
+        self._weed = (installed("weed"), "-logtostderr")
+        super().__init__((3,))
+        self.hosts = ["127.0.0.1"]
+
+    def start(self, is_new: bool) -> None:
+        (first, *others), host = self.disks[0], self.hosts[0]
+        credentials = [{"accessKey": self.keys[0], "secretKey": self.keys[1]}]
+        users = [{"name": "bench", "credentials": credentials, "actions": ["Admin"]}]
+        Path(first, "s3.json").write_text(json.dumps({"identities": users}))
+        place, master = [f"-ip={host}", f"-ip.bind={host}", "-dataCenter=dc", "-rack=r"], f"-master={host}:{MASTER}"
+        self.spawn(
+            "server", *self._weed, "server", *place, f"-dir={first}", "-volume.max=30", "-master.telemetry=false",
+            "-master.defaultReplication=002", "-filer", f"-filer.localSocket={first}/filer.sock",
+            "-s3", f"-s3.port={self.port}", "-s3.port.iceberg=0", f"-s3.config={first}/s3.json",
+            f"-s3.localSocket={first}/s3.sock",
+        )  # fmt: skip
+        for port, disk in enumerate(others, 8081):
+            words = [*place, master, f"-port={port}", f"-dir={disk}", "-max=30"]
+            self.spawn(f"volume-{port}", *self._weed, "volume", *words)
+        self.until(lambda: listens(self.port))
+        self.run(*self._weed, "shell", master, data="fs.configure -locationPrefix=/ -fsync -apply\n")
+
+    def mount_command(self, folder: str) -> list[str]:
+        filer = [f"-filer={self.hosts[0]}:{FILER}", f"-filer.path=/buckets/{BUCKET}"]
+        local = [f"-dir={folder}", f"-cacheDir={self.path(f'{folder}-cache')}", f"-localSocket={folder}.sock"]
+        return [*self._weed, "mount", *filer, *local]
