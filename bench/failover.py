@@ -12,9 +12,10 @@ from statistics import median
 
 from bench.sides.serve import Dfs
 from bench.sides.side import BUCKET
+from dfs.gateway.test.clients import boto_client
 from dfs.test.harness.processes import kill_all
 
-FAULTS = {"its processes are killed": signal.SIGKILL, "it falls silent": signal.SIGSTOP}
+FAULTS = {"its processes are killed": signal.SIGKILL, "its processes hang": signal.SIGSTOP}
 PUTS = 20  # before and after the fault
 
 
@@ -22,7 +23,7 @@ def longest_put(side: Dfs, fault: signal.Signals) -> float:
     """In seconds, through another machine.  A PUT that fails ends the run.  Afterwards the cluster is whole again."""
     (address,) = (each["address"] for each in side.command("status")["meta"] if each["role"] == "leader")
     leader = side.hosts.index(address.rpartition(":")[0])
-    s3, seconds = side.cluster.s3(f"http://{side.hosts[leader - 1]}:{side.port}"), []
+    s3, seconds = boto_client(f"http://{side.hosts[leader - 1]}:{side.port}", side.keys), []
     for number in range(2 * PUTS):
         if number == PUTS:
             side.running[leader].signal(fault)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
@@ -94,6 +95,7 @@ def main() -> None:
             side.begin()
             pause(REST)
             memory[side.name] = [side.memory()]
+            print(f"{side.name} has started, and takes {memory[side.name][0]:.0f} MiB", file=sys.stderr)
             if type(side) is Dfs and "disk-key" in chosen:
                 side.stop()  # or the two would share pages of memory
         for side in sides:

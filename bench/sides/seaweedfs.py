@@ -8,18 +8,24 @@ from pathlib import Path
 from bench.sides.side import BUCKET, Side, installed
 from dfs.test.harness import listens
 
-MASTER, FILER = 9333, 8888
+# Not the usual ports: it names sockets in /tmp after them, and would replace those of another SeaweedFS.
+MASTER, FILER, S3, VOLUME = range(21330, 21334)
+GRPC = 10_000  # above each
 
 
 class SeaweedFS(Side):
     """The first process also has the master, the filer and the S3 gateway.  Needs :func:`enter_own_network`."""
 
     name = "SeaweedFS"
+    port = S3
 
     def __init__(self) -> None:
         self._weed = (installed("weed"), "-logtostderr")
         super().__init__((3,))
         self.hosts = ["127.0.0.1"]
+        self.cluster.environment["TMPDIR"] = self.cluster.folder
+        for kind, port in (("master", MASTER), ("filer", FILER), ("s3", S3), ("volume", VOLUME)):
+            self.cluster.at_end(Path(f"/tmp/seaweedfs-{kind}-grpc-{port + GRPC}.sock").unlink, missing_ok=True)
 
     def start(self, is_new: bool) -> None:
         (first, *others), host = self.disks[0], self.hosts[0]
@@ -32,8 +38,9 @@ class SeaweedFS(Side):
             "-master.defaultReplication=002", "-filer", f"-filer.localSocket={first}/filer.sock",
             "-s3", f"-s3.port={self.port}", "-s3.port.iceberg=0", f"-s3.config={first}/s3.json",
             f"-s3.localSocket={first}/s3.sock",
+            f"-master.port={MASTER}", f"-filer.port={FILER}", f"-volume.port={VOLUME}",
         )  # fmt: skip
-        for port, disk in enumerate(others, 8081):
+        for port, disk in enumerate(others, VOLUME + 1):
             words = [*place, master, f"-port={port}", f"-dir={disk}", "-max=30"]
             self.spawn(f"volume-{port}", *self._weed, "volume", *words)
         self.until(lambda: listens(self.port))
