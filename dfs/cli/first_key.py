@@ -61,7 +61,14 @@ class FirstKey:
 
     async def _apply(self, client: Client, wall_time: float) -> None:
         if self.keys is not None:
-            await _provide_keys(client, *self.keys, f"{datetime.fromtimestamp(wall_time, UTC):%Y%m%d}")
+            day = f"{datetime.fromtimestamp(wall_time, UTC):%Y%m%d}"
+            for tries_left in (2, 1, 0):  # machines that start together may each revoke the key, and each add it
+                try:
+                    await _provide_keys(client, *self.keys, day)
+                    break
+                except DFSError as error:
+                    if not tries_left or isinstance(error, Unavailable):
+                        raise
         for name, is_public in self.buckets.items():
             with suppress(FileExists):
                 await client.folders.make(name)

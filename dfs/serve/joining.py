@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from dfs.client.api import connect
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.logins import Login
@@ -14,10 +16,16 @@ from dfs.serve.record import Notes
 PATIENCE = 10.0
 
 
-async def join(machine: Machine, login: Login, runtime: Runtime) -> None:
+class InvitationRefused(CommandFailed):
+    """Another invitation may work."""
+
+
+async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collection[str] | None = None) -> None:
     """Make the first folder a disk of that cluster. A machine that has joined already needs nothing.
 
     :param login: the invitation.
+    :param disks: the names of the cluster's disks, if the machine's name is known to be its own.  It keeps that name
+        then, and replaces the disks that it had before.
     """
     if machine.key:
         if login.cluster.hex() != machine.cluster:
@@ -29,10 +37,15 @@ async def join(machine: Machine, login: Login, runtime: Runtime) -> None:
     try:
         async with connect(login.meta, runtime=runtime, patience=PATIENCE, login=login) as client:
             members = await client.membership.members()
-            machine.key, machine.name = await client.membership.join(machine.name)
+            key, free_name = await client.membership.join(machine.name)
     except (PermissionDenied, FileNotFound) as error:
-        raise CommandFailed(
+        raise InvitationRefused(
             "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
         ) from error
+    machine.key = key
     machine.notes = Notes(members={each.name: each.address for each in members.members}, epoch=epoch_of(members.term))
+    if disks is None:
+        machine.name = free_name
+    else:
+        machine.note_lost(disks)
     machine.adopt(disk, ())

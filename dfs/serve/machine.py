@@ -8,6 +8,7 @@ import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from functools import lru_cache
+from itertools import cycle
 from typing import Any
 
 from attrs import evolve, frozen
@@ -59,6 +60,7 @@ class ServeOptions:
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
     :ivar store: the engine of the tables of a member that is restored.
     :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
+    :ivar peers: the hosts of all machines, this one too; see :mod:`dfs.serve.peers`.
     """
 
     paths: tuple[str, ...]
@@ -69,6 +71,7 @@ class ServeOptions:
     disk_keys: DiskKeys | None = None
     store: str = AUTO
     metadata: str = ""
+    peers: tuple[str, ...] = ()
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -81,8 +84,10 @@ class ServeOptions:
 
 
 def host_name() -> str:
-    """This machine's name, as far as it suits a disk's name."""
-    return re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])[:MAX_NAME].strip("-") or "disk"
+    """This machine's name, as far as it suits a disk's name.  It keeps a number at its end, by which pods differ."""
+    name = re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])
+    number = found[0] if (found := re.search(r"-\d{1,3}$", name)) else ""
+    return (name.removesuffix(number)[: MAX_NAME - len(number)] + number).strip("-") or "disk"
 
 
 @lru_cache(8)
@@ -100,6 +105,7 @@ class Machine:
     :ivar host: the address under which others reach this machine.
     :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
     :ivar served_epoch: the latest that this machine remembers, whatever its disks say.
+    :ivar peer_members: the addresses that the peers have just given for their members, by name.
     :param tell: gets a sentence when the state of a disk changes.
     """
 
@@ -114,6 +120,7 @@ class Machine:
         ]
         self.key = b""
         self.notes = Notes()
+        self.peer_members: Mapping[str, str] = {}
         self.recoveries_followed = self.served_epoch = 0
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK
@@ -139,7 +146,8 @@ class Machine:
         """Of the cluster's metadata members."""
         own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the notes may be older
         here = (str(Address(self.host, record.member_port)) for record in own)
-        return tuple(dict.fromkeys((*self.notes.members.values(), *here, *self.options.hints)))
+        hints = (*self.options.hints, *self.peer_members.values())
+        return tuple(dict.fromkeys((*self.notes.members.values(), *here, *hints)))
 
     @property
     def is_behind(self) -> bool:
@@ -324,6 +332,11 @@ class Machine:
         elif self.notes.disks:
             self._tell(f"{disk.path} is a new disk, {name}")
         self._use(disk, DiskRecord(self.cluster, name, 0, self.notes))
+
+    def note_lost(self, names: Collection[str]) -> None:
+        """This machine has returned with empty folders.  They replace its disks among these of the cluster."""
+        own = [name for name in names if machine_of(name) == self.name]
+        self.note(disks={name: KnownDisk(path, "/", True) for name, path in zip(own, cycle(self.options.paths))})
 
     def _data_name(self, names: Collection[str]) -> str:
         numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]

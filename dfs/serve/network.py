@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from dfs.runtime.address import Address, parse_address
 
+PEER_PORT = 7000
 MEMBER_PORTS = range(7001, 7100)
 CHUNK_PORTS = range(7101, 7400)
 S3_PORT, HTTPS_PORT = 9000, 9443

@@ -13,16 +13,21 @@ from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.local_cluster import disk_of, machine_of
 from dfs.serve import new_member, recover
 from dfs.serve.lost_tables import LostTables
 from dfs.serve.machine import Machine
+from dfs.serve.members import VOTERS
+from dfs.serve.peers import Peers
 from dfs.serve.servers import Servers
 from dfs.serve.steward import Steward, View
 
 QUICK, CALM = 0.1, 2.0  # seconds between rounds while something is under way, and otherwise
 SETTLE_TIMEOUT = 30.0
 """Seconds after which a start is announced although disks or members are still being added."""
+
+PEERS_TIMEOUT = 120.0
+"""The same for a machine with peers, whose start tells that the next one may be stopped."""
 
 STUCK_AFTER = 15.0
 """Seconds after which the user is told that the steward gets nowhere."""
@@ -53,34 +58,42 @@ class Service:
         self._trouble = self._outcome = ""  # what was last told of each
         self._worked_at = self._begun = self._settled_at = runtime.reactor.seconds()
 
-    async def run(self, signals: Sequence[int], is_new: bool, must_recover: bool, announcer: IAnnouncer) -> int:
+    async def run(
+        self,
+        signals: Sequence[int],
+        is_new: bool,
+        must_recover: bool,
+        announcer: IAnnouncer,
+        peers: Peers | None = None,
+    ) -> int:
         """Serve until a signal comes. Raises CommandFailed, LauncherGone."""
         if is_new:
             self._steward.has_joined()
         self._servers.has_members = not must_recover
         failures: list[Failure] = []
-        stewarding = Deferred.fromCoroutine(self._keep_stewarding(is_new, must_recover, announcer))
-        stewarding = stewarding.addErrback(failures.append)
+        works = [self._keep_stewarding(is_new, must_recover, announcer), *([peers.watch()] if peers else [])]
+        loops = [Deferred.fromCoroutine(work).addErrback(failures.append) for work in works]
         try:
             while not signals and not failures and not self._is_retired():
                 self._machine.tend()
                 self._servers.tend()
                 await pause(self._runtime.reactor, self._interval() / 4)
         except Exception:
-            await self._stop(stewarding)  # not in a finally, which would run when a killed process is collected
+            await self._stop(loops)  # not in a finally, which would run when a killed process is collected
             raise
         # Later failures come from the stop.  So may earlier ones, if the signal went to the servers too.
         failure = failures[0] if failures and not signals else None
-        await self._stop(stewarding)
+        await self._stop(loops)
         if failure is not None and not failure.check(CancelledError):
             failure.raiseException()
         if not signals:
             self._tell("all disks of this machine were removed from the cluster, so `dfs serve` ends")
         return 0
 
-    async def _stop(self, stewarding: Deferred[None]) -> None:
+    async def _stop(self, loops: Sequence[Deferred[None]]) -> None:
         self._is_stopping = True  # a request that is cancelled may end as if a server had not answered
-        stewarding.cancel()
+        for loop in loops:
+            loop.cancel()
         try:
             await self._servers.stop()
         finally:
@@ -122,12 +135,24 @@ class Service:
             if self._is_stopping:
                 return
             view = steward.view
-            is_ready = view is not None and (view.is_settled or self._age() > SETTLE_TIMEOUT)
+            is_ready = view is not None and self._is_ready(view, is_new)
             may_store = not is_growing or (view is not None and not view.is_adding) or self._age() > SETTLE_TIMEOUT
             servers.has_gateway |= is_ready or (may_store and not is_new)
             if view is not None and is_ready and not self._is_announced:
                 self._is_announced = await announcer.announce(steward, view)
             await pause(self._runtime.reactor, self._interval())
+
+    def _is_ready(self, view: View, is_new: bool) -> bool:
+        """With peers the own members must have caught up, and a new cluster stores nothing before it has spread."""
+        machine = self._machine
+        if machine.options.peers and self._age() < PEERS_TIMEOUT:
+            own = {record.member for disk, record in machine.in_use() if not disk.problem}
+            if not all(each.alive and each.caught_up for each in view.members.members if each.name in own):
+                return False
+            seated = {machine_of(disk_of(each.name)) for each in view.members.members if each.voter}
+            if is_new and not (view.is_settled and len(seated) >= min(VOTERS, len(machine.options.peers))):
+                return False
+        return view.is_settled or self._age() > SETTLE_TIMEOUT
 
     async def _replace_lost_tables(self) -> None:
         lost, before = self._lost_tables, self._lost_tables.obstacle

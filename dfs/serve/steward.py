@@ -92,7 +92,9 @@ class Steward:
         """Raises DFSError, after which the next round goes on."""
         machine = self._machine
         machine.find_address()
-        machine.note(members=machine.with_local_addresses(machine.notes.members))
+        self._hinted |= {name: host_of(address) for name, address in machine.peer_members.items()}
+        members = {name: machine.peer_members.get(name, address) for name, address in machine.notes.members.items()}
+        machine.note(members=machine.with_local_addresses(members))
         try:
             client = await self._connect()
             self.status = None
@@ -156,7 +158,7 @@ class Steward:
     # ---- where the members are
 
     async def _follow_hints(self) -> None:
-        """When all machines have moved at once, only the user can say where the others are."""
+        """When all machines have moved at once, only the user or the peers can say where the others are."""
         for address in self._machine.options.hints:
             with suppress(DFSError):
                 member = (await ask(self._runtime, address, GetStatus(), Status, self._machine.login)).node

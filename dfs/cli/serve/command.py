@@ -40,6 +40,7 @@ from dfs.runtime.supervisor import stop_signals
 from dfs.serve import network, recover
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
+from dfs.serve.peers import MAX_PEERS, MIN_SECRET, Peers
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 
@@ -73,6 +74,16 @@ def _domains(text: str) -> str:
         return ",".join(parse_domains(text))
     except SettingError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def _peers(text: str) -> tuple[str, ...]:
+    hosts = [word.strip() for word in text.split(",")]
+    if len(hosts) > MAX_PEERS:
+        raise argparse.ArgumentTypeError(f"name at most {MAX_PEERS} peers")
+    for host in hosts:
+        if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?", host, re.ASCII):
+            raise argparse.ArgumentTypeError(f"{host!r} is not a host name or an IPv4 address; write nas1,nas2,nas3")
+    return tuple(dict.fromkeys(hosts))
 
 
 def _name(text: str) -> str:
@@ -139,6 +150,10 @@ def _flags(parser: Parser) -> None:
         help="run a mirror too; these are the words of `dfs mirror run`, in quotes",
     )  # fmt: skip
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
+    add(
+        "--peers", metavar="HOST,...", type=_peers,
+        help="all machines, this one too; with the same DFS_PEER_SECRET they form one cluster without invitations",
+    )  # fmt: skip
     add("--name", type=_name, help="this machine's name, also in those of its new disks (default: the host name)")
     add(
         "--processes",
@@ -187,6 +202,12 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("--join is empty", NO_INVITATION)
     if options.recover and (options.join or options.install):
         raise UsageError("--recover goes with neither --join nor --install", "")
+    if options.peers and (options.join or options.install):
+        raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
+    options.peer_secret = os.fsencode(os.environ.get("DFS_PEER_SECRET", "").strip())
+    if options.peers and len(options.peer_secret) < MIN_SECRET:
+        hint = "give all machines the same one, such as the output of `openssl rand -hex 16`"
+        raise UsageError(f"--peers needs DFS_PEER_SECRET, with at least {MIN_SECRET} random characters", hint)
     if len(dict(options.mirror)) < len(options.mirror):
         raise UsageError("two mirrors have the same name", "a mirror has one target; add another with `dfs mirror add`")
     options.domain = options.domain and ",".join(options.domain)
@@ -277,7 +298,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     paths = tuple(options.names)
     keys, metadata = options.disk_keys, options.metadata or ""
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
-    machine = Machine(given, runtime, tell)
+    machine = Machine(evolve(given, peers=options.peers or ()), runtime, tell)
     first = from_environment(os.environ, reads_minio=not options.install)
     for note in minio.notes(os.environ, [*options.variables, *first.variables]):
         tell(note)
@@ -300,10 +321,15 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if is_there:
         await machine.saved()
     doors = doors_of(options, machine.interface, tell)
-    if first:
+    peers = Peers(machine, options.peer_secret, runtime, tell) if options.peers else None
+    if peers:
+        peers.listen()
+    if first or peers:
         doors = evolve(doors, flags=(*doors.flags, f"--ready-file={options.ready_file.path}"))
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
+    elif not is_there and peers:
+        await peers.enter()
     elif not is_there:
         machine.found()
     await machine.saved()
@@ -313,7 +339,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     replication = settings.chosen(REPLICATION)
     announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)
     try:
-        return await service.run(stop_signals(), not is_there, options.recover, announcer)
+        return await service.run(stop_signals(), not is_there, options.recover, announcer, peers)
     except LauncherGone:
         raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
 

@@ -11,6 +11,7 @@ from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine, ServeOptions
+from dfs.serve.peers import Peers
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 from dfs.serve.steward import Steward, View
@@ -25,6 +26,7 @@ class ServedMachine:
     :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
     :ivar metadata: that one of the paths which is named with --metadata, or "".
     :ivar leaves_out: a start does not name that path at all.
+    :ivar peers: the hosts of --peers, who share the ``secret``.
     :ivar state: of the latest start, while it runs.
     :ivar told: all that `dfs serve` has said here.
     :ivar refusals: the messages with which it has ended.
@@ -38,6 +40,8 @@ class ServedMachine:
         self.launcher = SimulatedLauncher(self.host, self.system)
         self.drives: dict[str, Drive] = {}
         self.metadata, self.leaves_out = "", False
+        self.peers: tuple[str, ...] = ()
+        self.secret = b"of the peers"
         self.state: Machine | None = None
         self.is_announced = False
         self.servers: Servers | None = None  # of the latest start
@@ -80,7 +84,8 @@ class ServedMachine:
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
         metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
-        options = ServeOptions(tuple(self.data_paths), name=self.name, store="memory", metadata=metadata)
+        paths = tuple(self.data_paths)
+        options = ServeOptions(paths, name=self.name, store="memory", metadata=metadata, peers=self.peers)
         self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]
@@ -90,8 +95,13 @@ class ServedMachine:
         is_there = await state.find_disks()
         if recover and not is_there:
             raise CommandFailed("none of these folders is a disk of a cluster")
+        peers = Peers(state, self.secret, runtime, self._tell) if self.peers else None
+        if peers:
+            peers.listen()
         if invitation is not None:
             await join(state, invitation, runtime)
+        elif not is_there and peers:
+            await peers.enter()
         elif not is_there and is_new:
             state.found()
         elif not is_there:
@@ -99,7 +109,7 @@ class ServedMachine:
         await state.saved()
         doors = GatewayAddresses(Address(self.host.ip, 9000), None)
         self.servers = servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
-        await Service(state, servers, runtime, DEAD_AFTER, self._tell).run((), is_new, recover, self)
+        await Service(state, servers, runtime, DEAD_AFTER, self._tell).run((), is_new, recover, self, peers)
 
     def _ended(self, outcome: Failure | None, state: Machine) -> None:
         if outcome is not None and outcome.check(CommandFailed, DFSError):
