@@ -2,8 +2,9 @@
 
     python tools/extras.py [--system]
 
-Playwright goes into .venv, and axe-core, an OpenID provider and MinIO into .build/.  With --system, Debian's packages
-are installed too, and root gets a small system in .build/ for the laboratory to boot.
+Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Helm and Kubernetes' API server into .build/.
+With --system, Debian's packages are installed too, and root gets a small system in .build/.  The laboratory boots it,
+and builds the container image on it.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
@@ -22,8 +23,10 @@ from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
 AXE = ROOT / ".build" / "axe"
 OIDC = ROOT / ".build" / "oidc"
 MINIO = ROOT / ".build" / "minio"
+KUBERNETES = ROOT / ".build" / "kubernetes"
 SYSTEM = ROOT / ".build" / "system"
 PACKAGES = {
+    "buildah": "buildah",
     "cc": "gcc libc6-dev",
     "chromium": "chromium",
     "debootstrap": "debootstrap",
@@ -36,6 +39,7 @@ PACKAGES = {
     "mkfs.xfs": "xfsprogs",
     "mkfs.btrfs": "btrfs-progs",
     "npm": "npm",
+    "podman": "podman",
     "rsync": "rsync",
     "sqlite3": "sqlite3",
     "strace": "strace",
@@ -74,12 +78,13 @@ def install_by_npm(package: str, version: int, folder: Path) -> None:
             could_not(f"{package}, which comes by npm,")
 
 
-def install_minio() -> None:
-    if not shutil.which("minio") and not (MINIO / "bin" / "minio").exists():
-        shutil.rmtree(MINIO, ignore_errors=True)  # of an install that was cut short
-        create = ["micromamba", "create", "-qy", "-p", str(MINIO), "--override-channels", "-c", "conda-forge"]
-        if not run([*create, "minio-server"], APT_TIMEOUT):
-            could_not("MinIO, which comes by micromamba,")
+def install_by_micromamba(name: str, program: Path, *packages: str) -> None:
+    if not program.exists():
+        folder = program.parents[1]
+        shutil.rmtree(folder, ignore_errors=True)  # of an install that was cut short
+        create = ["micromamba", "create", "-qy", "-p", str(folder), "--override-channels", "-c", "conda-forge"]
+        if not run([*create, *packages], APT_TIMEOUT):
+            could_not(f"{name}, which comes by micromamba,")
 
 
 def install_system() -> None:
@@ -108,7 +113,9 @@ def main() -> None:
     install_playwright()
     install_by_npm("axe-core", 4, AXE)
     install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
-    install_minio()
+    if not shutil.which("minio"):
+        install_by_micromamba("MinIO", MINIO / "bin" / "minio", "minio-server")
+    install_by_micromamba("Kubernetes", KUBERNETES / "bin" / "helm", "kubernetes-helm", "kubernetes-server", "etcd")
 
 
 if __name__ == "__main__":
