@@ -1,24 +1,31 @@
-# `dfs serve` in a container, with S3 and the web console on port 9000. See doc/install.md.
-FROM python:3.11-slim-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
-COPY . /src
-RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb,s3]"
+# `dfs serve` in a container, with S3 and the web console on port 9000. See doc/containers.md.
+ARG BASE=python:3.11-slim-bookworm
 
-FROM python:3.11-slim-bookworm
+FROM $BASE AS build
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
+COPY pyproject.toml README.md LICENSE /src/
+COPY twisted /src/twisted
+COPY dfs /src/dfs
+# Twisted writes its list of plugins at its first run, which a read-only root would not allow.
+RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb,s3]" \
+    && /opt/dfs/bin/twistd --help > /dev/null
+
+FROM $BASE
 # curl, wget and `mc ready local` are the health checks of compose files that were written for MinIO.
-RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini curl wget && rm -rf /var/lib/apt/lists/*
-COPY tools/container-mc.sh /usr/local/bin/mc
-RUN useradd --system --uid 900 --create-home --home-dir /var/lib/dfs dfs
-# Such files mount their volumes here. A new volume gets the owner of its mount point.
-RUN install -d -o dfs -g dfs /data /data1 /data2 /data3 /data4 /bitnami/minio/data
+# Such files mount their volumes at these folders. A new volume gets the mode of its mount point, so any --user can write it.
+RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini curl wget && rm -rf /var/lib/apt/lists/* \
+    && useradd --system --uid 900 --home-dir /var/lib/dfs dfs \
+    && install -d -o dfs -g dfs -m 1777 /var/lib/dfs /data /data1 /data2 /data3 /data4 /bitnami/minio/data
 COPY --from=build /opt/dfs /opt/dfs
-ENV PATH=/opt/dfs/bin:$PATH
-# Twisted writes its list of plugins once, which the user dfs could not.
-RUN twistd --help > /dev/null
-USER dfs
+COPY tools/container-entry.sh /opt/container/entry
+COPY tools/container-mc.sh /opt/container/mc
+COPY tools/container_user.py /opt/container/dfs
+ENV PATH=/opt/container:/opt/dfs/bin:$PATH HOME=/var/lib/dfs
 WORKDIR /var/lib/dfs
 VOLUME /var/lib/dfs
 EXPOSE 9000 9443
-ENTRYPOINT ["tini", "--"]
-# A volume of an earlier version holds a local cluster, which goes on as that.
-CMD ["sh", "-c", "test -e dfs-cluster/cluster.toml && exec dfs cluster run --gateway ${DFS_GATEWAY:-0.0.0.0:9000}; exec dfs serve data"]
+# A degraded cluster still serves, and passes.
+HEALTHCHECK --interval=10s --timeout=15s --start-period=5m CMD ["mc", "ready", "local"]
+# There is no USER, because `dfs` becomes the owner of its volumes.
+ENTRYPOINT ["tini", "--", "entry"]
+CMD ["dfs", "serve", "data"]

@@ -5,17 +5,14 @@ services:
   dfs:
     build: .
     hostname: dfs
-    # For disks of your own, mount each below, give them to user 900, and name them:
+    # For disks of your own, mount each below and name them:
     # command: dfs serve /disk1 /disk2 /disk3
     # For the metadata on an SSD, mount that too, and add to the command: --metadata /ssd
     ports:
       - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too
     volumes:
       - data:/var/lib/dfs
-    healthcheck:
-      test: ["CMD", "curl", "-fsS", "http://127.0.0.1:9000/health"]
-      interval: 10s
-      start_period: 60s
+    read_only: true
     restart: unless-stopped
     stop_grace_period: 70s
 volumes:

@@ -388,7 +388,8 @@ class MoreTests(TrafficCase):
 
     def test_container(self):
         """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""
-        command = json.loads((ROOT / "Dockerfile").read_text().partition("\nCMD ")[2])
+        words = json.loads((ROOT / "Dockerfile").read_text().partition("\nCMD ")[2])
+        command = [ROOT / "tools" / "container-entry.sh", *words]
         path = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
         door = f"127.0.0.1:{free_ports(1, random.Random())[0]}"
         self.environment |= {"PATH": path, "DFS_ADDRESS": self.address(1), "DFS_GATEWAY": door, "DFS_HTTPS": "off"}
