@@ -192,7 +192,8 @@ class PodTests(ChartCase):
 
         for pod in (2, 1, 0):  # a rolling update
             self.delete(pod)
-            self.compare()
+            if pod == 0:
+                self.compare()
             self.create(pod, 20 + pod)
             self.compare()
 

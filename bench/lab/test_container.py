@@ -31,6 +31,16 @@ KEYS = {"access_key_id": "minio-user", "secret_access_key": "minio-password"}
 MINIO = ["MINIO_ROOT_USER=minio-user", "MINIO_ROOT_PASSWORD=minio-password", "MINIO_DEFAULT_BUCKETS=media"]
 
 
+def terminate_init(pid: int) -> None:
+    """SIGTERM to the tini below this process, as an engine sends it.  Any thread of buildah may have started it."""
+    if Path(f"/proc/{pid}/comm").read_text() == "tini\n":
+        os.kill(pid, signal.SIGTERM)
+        return
+    for children in Path(f"/proc/{pid}/task").glob("*/children"):
+        for child in children.read_text().split():
+            terminate_init(int(child))
+
+
 class ImageTests(ServeCase):
     def setUp(self) -> None:
         super().setUp()
@@ -45,6 +55,7 @@ class ImageTests(ServeCase):
         self.image = json.loads(self.must("buildah", *STORE, "inspect", "--type=image", "dfs"))["Docker"]["config"]
         self.container = self.must("buildah", *STORE, "from", "--pull-never", "dfs")
         self.addCleanup(self.must, "buildah", *STORE, "rm", self.container)
+        self.must("buildah", *STORE, "config", "--volume=/var/lib/dfs-", self.container)  # it would hide the test's
         self.root = self.must("buildah", *STORE, "mount", self.container)
 
     def must(self, *words: str) -> str:
@@ -59,15 +70,16 @@ class ImageTests(ServeCase):
         return path
 
     def create(self, volumes: dict[str, Path], *flags: str) -> None:
-        """Prepare a new container.  All folders of its root are read-only."""
+        """Prepare a new container.  The folders of its root are read-only, except /run, where buildah writes."""
         number, home = len(self.served), os.stat(f"{self.root}/var/lib/dfs")
-        fresh = {"/dev/shm": self.volume(f"shm{number}", 0, 0o1777)}
-        fresh["/var/lib/dfs"] = self.volume(f"home{number}", home.st_uid, home.st_mode)
-        folders = ("etc", "home", "opt", "root", "run", "tmp", "usr", "var")
+        memory = self.volume(f"shm{number}", 0, 0o1777)  # the chroot gets the /dev of its caller
+        private = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /dev/shm && exec "$@"', str(memory)]
+        fresh = {"/var/lib/dfs": self.volume(f"home{number}", home.st_uid, home.st_mode)}
+        folders = ("etc", "home", "opt", "root", "tmp", "usr", "var")
         mounts = [f"--volume={self.root}/{name}:/{name}:ro" for name in folders]
         mounts += [f"--volume={path}:{inside}" for inside, path in (fresh | volumes).items()]
         variables = [f"--env={each}" for each in (*MINIO, f"DFS_ADDRESS={self.address(1)}", "DFS_HTTPS=off")]
-        run = ["buildah", *STORE, "run", "--isolation=chroot"]
+        run = [*private, "buildah", *STORE, "run", "--isolation=chroot"]
         self.inside = [*run, *mounts, *variables, *flags, self.container, "--"]
 
     def launch(self, *command: str) -> Served:
@@ -81,8 +93,8 @@ class ImageTests(ServeCase):
 
     def stop(self, served: Served) -> int:
         if served.process.poll() is None:
-            with contextlib.suppress(ValueError):  # it is ending by itself
-                os.kill(served.pid_of("tini"), signal.SIGTERM)
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it is ending by itself
+                terminate_init(served.process.pid)
         return served.process.wait(70)
 
     def health(self) -> str:
