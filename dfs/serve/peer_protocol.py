@@ -59,6 +59,7 @@ class Seal:
 
 class _Connection(Int16StringReceiver):
     transport: Any
+    sendString: Callable[[bytes], None]
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
