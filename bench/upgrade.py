@@ -16,6 +16,7 @@ import subprocess
 import sys
 import threading
 import venv
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import Any
@@ -56,7 +57,7 @@ class Traffic:
         self.requests += 1
 
     def run(self, stop: threading.Event) -> None:
-        while not stop.wait(0.2):
+        while not stop.wait(0.5):
             self._s3 = self._clients[self.gateway]
             self._change(f"k{self._random.randrange(KEYS)}")
             self._bucket_settings()
@@ -114,6 +115,10 @@ class Machine(ServeCluster):
         self.dfs_program = [f"{self._venv}/bin/dfs"]
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.folder}
         venv.create(self._venv, symlinks=True)
+
+    def until(self, condition: Callable[[], Any], what: str, patience: float = PATIENCE) -> Any:
+        """It waits longer than a test, because the first start after pip compiles the code beside the traffic."""
+        return super().until(condition, what, patience)
 
     def install(self, wheel: str) -> None:
         pip = [sys.executable, "-m", "pip", "--python", self._venv]
@@ -191,7 +196,7 @@ def upgrade(machines: list[Machine], wheel: str) -> None:
                 machine.shut_down()
                 machine.boot()
                 client.gateway = machine.url
-                machine.until(machine.is_whole, "the whole cluster", PATIENCE)
+                machine.until(machine.is_whole, "the whole cluster")
                 check(machines[:number], keys, version)
             work_a_while(3 * ROUNDS)
         finally:
@@ -212,7 +217,7 @@ def main() -> None:
         for machine in machines:
             machine.install(options.older)
             machine.boot(*([] if machine is first else ["--join", first.document("invite")["invitation"]]))
-        first.until(first.is_whole, "the whole cluster", PATIENCE)
+        first.until(first.is_whole, "the whole cluster")
         upgrade(machines, options.newer)
         for machine in machines:
             machine.shut_down()
