@@ -8,13 +8,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
 
 from dfs.client.concurrency import gather, locked
-from dfs.client.errors import BadName, LocalFileError
+from dfs.client.errors import BadName, LocalFileChanged, LocalFileError
 from dfs.client.folders import is_marker, remove_emptied, under
 from dfs.client.many import DownloadMany, Ended, OnFileDone, Pair, UploadMany, next_of
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
 from dfs.client.small.requests import SharedRequests
-from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.begin import UploadOptions, verify_finished
+from dfs.client.upload.sources import PathSource
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import (
@@ -115,6 +116,19 @@ class Trees:
         meter = Meter(context.runtime.reactor.seconds, None, progress)
         infos = self._listing(under(prefix)) if files is None else files
         await DownloadMany(self._requests, infos, path_of, force, skip_same, sync, told, meter).run(parallel)
+
+    async def has_same_bytes(self, path: str, info: FileInfo) -> bool:
+        """Whether a local file has the bytes of a stored one.  Raises LocalFileError if it cannot be read."""
+        context = self._requests.context
+        source = PathSource(context.disk, context.runtime.threads, path, info.chunk_size)
+        try:
+            await source.open()
+            await verify_finished(context, source, info, parallel=2)
+        except LocalFileChanged:
+            return False
+        finally:
+            source.close()
+        return True
 
     async def delete(
         self, prefix: str, told: OnFileDone, *, files: AsyncIterator[FileInfo] | None = None, parallel: int = 16

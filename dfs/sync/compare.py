@@ -18,7 +18,7 @@ from attrs import define, evolve, frozen
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
 from dfs.client.download.download import is_partial
-from dfs.client.errors import BadName, DFSError
+from dfs.client.errors import BadName, DFSError, LocalFileError
 from dfs.client.names import check_name
 from dfs.client.upload.sources import known_properties
 from dfs.client.walk import Skipped, owner_of
@@ -166,6 +166,7 @@ class TreeComparison:
     :ivar copies: a file of the cluster that has fewer is stored again.
     :ivar is_visible: whether the source would list a path if it had it.  Only such paths are deleted.
     :ivar exists: whether the target finds a path.  It is given for a disk, which may ignore case.
+    :ivar has_same_bytes: compares a local file for ``checksum``.  Without it, that is left to the copy.
     """
 
     source: Callable[[str], Awaitable[Level]]
@@ -177,6 +178,7 @@ class TreeComparison:
     copies: int = 0
     is_visible: Callable[[str], bool] = always
     exists: Callable[[str], Awaitable[bool]] | None = None
+    has_same_bytes: Callable[[str, FileInfo], Awaitable[bool]] | None = None
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
@@ -251,7 +253,12 @@ class TreeComparison:
             async for change in self.changes(path, former is None, replaces):
                 yield change
         else:
-            yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
+            try:
+                is_same = former is not None and await self._is_same(path, entry, former)
+            except LocalFileError as error:
+                yield Skipped(path, f"was not compared: {error.message}", True, error.hint)
+            else:
+                yield Change("same" if is_same else "copy", path, entry, former)
 
     async def _is_spared(self, path: str, entry: Entry) -> bool:
         """Whether a path, or anything below it, must not be deleted."""
@@ -278,13 +285,17 @@ class TreeComparison:
         if itself is not None and not itself.skipped and self.is_visible(path):
             yield Change("delete", path, itself)
 
-    def _is_same(self, one: Entry, other: Entry) -> bool:
+    async def _is_same(self, path: str, one: Entry, other: Entry) -> bool:
         if other.info and other.info.replication < self.copies:
             return False
         if one.link or other.link:
             return one.link == other.link
         has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS
-        return not self.checksum and has_mode and (one.size, one.modified_ns) == (other.size, other.modified_ns)
+        if not has_mode or (one.size, one.modified_ns) != (other.size, other.modified_ns):
+            return False
+        if self.checksum and self.has_same_bytes and (info := one.info or other.info):
+            return await self.has_same_bytes(path, info)
+        return not self.checksum
 
 
 def _twin(name: str) -> str:

@@ -41,6 +41,9 @@ class DiskRoute(Route):
     async def exists(self, path: str) -> bool:
         return bool(await self.runtime.threads.run(os.path.lexists, os.path.join(self.folder, path)))
 
+    async def has_same_bytes(self, path: str, info: FileInfo) -> bool:
+        return await self.client.trees.has_same_bytes(os.path.join(self.folder, path), info)
+
     async def stored(self, path: str) -> Level:
         return await stored_level(self.client, self.prefix + path)
 

@@ -121,6 +121,7 @@ class _Sides:
         comparison = TreeComparison(
             source, target, fetches, options.delete, transfer.checksum, self.excludes, transfer.least_copies,
             await self._visibility(), route.exists if fetches else None,
+            route.has_same_bytes if options.dry_run else None,
         )  # fmt: skip
         await self._check_source(comparison)
         if not kind and not options.dry_run:

@@ -107,6 +107,8 @@ class SyncTests(RealClusterCase):
         (self.a / "one").write_text("same")
         os.utime(self.a / "one", ns=(time, time))
         self.assertEqual(self.dfs("sync", "a", "dfs:t", "--dry-run"), "")
+        for sides in (("a", "dfs:t"), ("dfs:t", "a")):
+            self.assertEqual(self.dfs("sync", *sides, "--checksum", "--dry-run"), "would update one\n")
         self.assertEqual(self.both_ways("--checksum"), [(1, 0), (1, 0)])
 
     def refusals(self):
