@@ -108,7 +108,7 @@ class ImageTests(ServeCase):
         home = self.volume("of-root", 0)
         self.create({"/var/lib/dfs": home})
         served = self.serving(self.launch("--gateway", "9100"))
-        self.assertEqual(self.health(), "ok")
+        self.until(lambda: self.health() == "ok", "health")
         self.s3(f"http://{self.address(1)}:9100", KEYS).put_object(Bucket="media", Key="a", Body=b"text")
         self.assertEqual(self.stop(served), 0)
         self.assertEqual(self.health(), "")
@@ -129,7 +129,7 @@ class ImageTests(ServeCase):
         for flags, disks, word in ((["--user=1000:1000"], ["/data1"], "ok"), ([], ["/data", "/data1"], "degraded")):
             self.create({"/data": minio, "/data1": own}, *flags)
             served = self.serving(self.launch("dfs", "serve", *disks))
-            self.assertEqual(self.health(), word)
+            self.until(lambda word=word: self.health() == word, word)
             self.assertIn("media", self.must(*self.inside, "dfs", "ls"))
             self.assertEqual(self.stop(served), 0)
         self.assertEqual({path.stat().st_uid for path in own.rglob("*")}, {1000})
