@@ -5,8 +5,8 @@ services:
   dfs:
     build: .
     hostname: dfs
-    # For disks of your own, mount each below and name them:
-    # command: dfs serve /disk1 /disk2 /disk3
+    # For disks of your own, mount each below and name them. Keep `data`, which has the files so far:
+    # command: dfs serve data /disk1 /disk2 /disk3
     # For the metadata on an SSD, mount that too, and add to the command: --metadata /ssd
     ports:
       - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too

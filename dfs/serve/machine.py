@@ -486,7 +486,7 @@ class Machine:
             complaint = self.complaint(disk) if (disk.contents or disk.problem) and not self.is_unplugged(disk) else ""
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
-                self._tell(f"{disk.path} {complaint or 'is in use'}")
+                self._tell(f"{disk.path} {complaint or 'is being served'}")
 
     def _tell_damage(self) -> None:
         for disk, _ in self.in_use():

@@ -362,7 +362,7 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((list(self.machine.absent()), os.path.exists(self.b)), (["nas-2"], False))
         os.rename(self.c, self.b)
         self.run_for(2)
-        self.assertEqual((self.names()[self.b], self.told[-1]), ("nas-2", f"{self.b} is in use"))
+        self.assertEqual((self.names()[self.b], self.told[-1]), ("nas-2", f"{self.b} is being served"))
 
     def test_retired_disk_is_let_go(self):
         """When the owner is told to unplug it, no descriptor keeps it mounted."""
