@@ -206,8 +206,9 @@ def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_
         raise BadRequest("exactly one of name and file id is needed")
     if name is not None:
         check_name(name)
-        file_id = named(store, name)
-    file = None if file_id is None else schema.FILES.get(store, file_id)
+        file_id, file = named_file(store, name) or (None, None)
+    else:
+        file = schema.FILES.get(store, file_id)
     if file is None or file_id is None or file.state in (FileState.TRASHED, FileState.HELD):
         what = f"named {name!r}" if name is not None else f"with id {file_id}"
         raise FileNotFound(f"there is no file {what}")

@@ -35,7 +35,9 @@ class ListingCase(SynchronousTestCase):
         return queries.list_files(self.tables, "", b"", 1000, with_properties=True).files, self.tables.taken()[0]
 
     def stated(self, names):
-        return tuple(queries.get_file(self.tables, name, None, True) for name in sorted(names))
+        """The files as their own records describe them."""
+        ids = [queries.named(self.tables, name) for name in sorted(names)]
+        return tuple(queries.get_file(self.tables, None, file_id, True) for file_id in ids)
 
 
 class CopyTests(ListingCase):
@@ -52,6 +54,17 @@ class CopyTests(ListingCase):
         self.store(NAMES)
         self.assertEqual(self.listed(), (self.stated(NAMES), 0))
         self.assertTrue(folders.is_copied(self.tables))
+
+    def test_lookup(self):
+        """A lookup by name reads one row, or two if an older release wrote it."""
+        self.store(["a/old"])
+        self.bench.upgrade()
+        self.store(["a/new"])
+        for name, reads in (("a/new", 1), ("a/old", 2)):
+            (expected,) = self.stated([name])
+            self.tables.taken()
+            found = queries.get_file(self.tables, name, None, True)
+            self.assertEqual((found, self.tables.taken()[0]), (expected, reads))
 
     def test_change_in_place(self):
         """A record that changes while it keeps its name is listed as it is now.  A long one is read from its table."""
