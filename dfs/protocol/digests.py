@@ -74,6 +74,11 @@ def replica_hash(file_id: int, index: int, number: int) -> int:
     return int.from_bytes(blake2b(said, digest_size=DIGEST_LENGTH).digest(), "big")
 
 
+def sum_of_hashes(replicas: Iterable[bytes]) -> int:
+    """The sum of :func:`replica_hash` for replicas that are packed already: file id, index and number, big endian."""
+    return sum([int.from_bytes(blake2b(each, digest_size=DIGEST_LENGTH).digest()) for each in replicas])
+
+
 def digest_of(total: int) -> bytes:
     """A sum of shares as it travels; removes may have made it negative."""
     return (total % _MODULUS).to_bytes(DIGEST_LENGTH, "big")

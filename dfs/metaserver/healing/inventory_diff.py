@@ -20,13 +20,14 @@ from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.digests import digest_of, replica_hash
+from dfs.protocol.digests import digest_of, sum_of_hashes
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
 NEAR_IDS = 1 << 26  # an older state lacks fewer files than this, and a recovery skips far more ids
+_NUMBER = slice(1, 9)  # in the bytes of a ReplicaRecord; decoding each record would double the cost of an inventory
 
 
 @frozen
@@ -94,8 +95,7 @@ def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDiges
     pairs = store.scan(start, prefix + told.upto + b"\x00", told.count + 1)
     if len(pairs) != told.count:
         return False
-    total = sum(replica_hash(*schema.place_of(key), schema.REPLICAS.codec.decode(value).number) for key, value in pairs)
-    return digest_of(total) == told.digest
+    return digest_of(sum_of_hashes([key[-12:] + value[_NUMBER] for key, value in pairs])) == told.digest
 
 
 def _is_of_the_future(head: Head, held: HeldReplica) -> bool:

@@ -28,6 +28,8 @@ from dfs.protocol.messages import Census
 from dfs.protocol.messages.safety import MAX_GROUPS
 
 PAGES = 10  # of one step
+BUSY = 20  # reads and log entries between two steps, from which the tables count as busy
+PAGES_WHILE_BUSY = 2  # of a step for which nobody waits
 REST = 10  # between two counts of several steps, as a multiple of the time that the last one took
 CREDIT = 60.0  # seconds of rest that can be saved up, so that a few short counts may follow each other at once
 WAIT = 1.5  # seconds for which a recount is waited for; clients give up after 2
@@ -72,6 +74,7 @@ class CensusTaker:
         self._finished: _Count | None = None
         self._changes = b""  # as of the last request
         self._next_due = float("-inf")
+        self._traffic = 0  # of the tables, as of the last step
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
         """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
@@ -137,12 +140,18 @@ class CensusTaker:
         """Whether the latest count has ended, and began before that."""
         return self._running is None and self._finished is not None and self._finished.began < moment
 
+    def _pages(self, count: _Count) -> int:
+        """How many pages this step reads.  Clients come first, because one thread serves the tables."""
+        former, self._traffic = self._traffic, self._services.database.traffic
+        is_awaited = not count.steps or self._services.seconds() < count.hurries_until
+        return PAGES if is_awaited or self._traffic - former < BUSY else min(PAGES, PAGES_WHILE_BUSY)
+
     async def step(self) -> bool:
         """A round of the periodic job: read the next pages of the count that is under way, if any."""
         count = self._running
         if count is None:
             return False
-        for _ in range(PAGES):
+        for _ in range(self._pages(count)):
             page, count.after = await self._services.database.look(count_page, count.after, count.places)
             count.tally.add(page)
             if count is not self._running:

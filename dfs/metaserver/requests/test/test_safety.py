@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from attrs import evolve
-from twisted.internet.task import deferLater
+from twisted.internet.defer import Deferred
+from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
 from dfs.metaserver.leader import census as taker
-from dfs.metaserver.tables import census, schema
+from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.survivor import EPOCH
@@ -148,6 +149,25 @@ class CensusTests(SafetyCase):
             self.wait(2)
             self.assertEqual(self.counted(counts=False), [("3", 3, 2, 16, 16_000)])
             self.assertLessEqual(len(pages), most)
+
+    def test_clients_come_first(self):
+        """A count for which nobody waits slows down while the tables are busy, but not for a few requests."""
+        pages, count_page = [], census.count_page
+        self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
+        self.patch(taker, "WAIT", 0.0)
+        self.patch(census, "PAGE", 1)
+        self.do(self.fs.upload(bytes(120 << 16), "box/a", chunk_size=1 << 16))
+        services = self.cluster.leader().program._service.services
+        reading = LoopingCall(lambda: Deferred.fromCoroutine(services.database.read(queries.head)))
+        reading.clock = services.runtime.reactor
+        self.assertIsNone(self.counted())
+        for interval, expected in ((0.002, range(5, 15)), (0.1, range(35, 65))):
+            reading.start(interval)
+            self.wait(0.4)
+            pages.clear()
+            self.wait(1)
+            reading.stop()
+            self.assertIn(len(pages), expected)
 
     def test_pause_earns_no_rest(self):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
