@@ -46,6 +46,12 @@ class SeaweedFS(Side):
         self.until(lambda: listens(self.port))
         self.run(*self._weed, "shell", master, data="fs.configure -locationPrefix=/ -fsync -apply\n")
 
+    def begin(self) -> None:
+        """A new master needs about 15 s for a bucket's three volumes.  A mount that writes before that gets EIO."""
+        super().begin()
+        self.wait_for("PUT", f"{BUCKET}/first")
+        self.until(lambda: all(len(list(Path(disk).glob(f"{BUCKET}_*.dat"))) >= 3 for disk in self.disks[0]))
+
     def mount_command(self, folder: str) -> list[str]:
         filer = [f"-filer={self.hosts[0]}:{FILER}", f"-filer.path=/buckets/{BUCKET}"]
         local = [f"-dir={folder}", f"-cacheDir={self.path(f'{folder}-cache')}", f"-localSocket={folder}.sock"]
