@@ -8,6 +8,8 @@ If there is no such source, the tables stay where they are.  The start reads all
 been a passing one.  If they fail again, it writes the reason into DAMAGED, and no later start opens them.
 `dfs serve` then gives the member the tables of a backup, if its log has all that came after them.
 
+Under `dfs serve` nobody is there to put a file back, so tables with a missing or shortened file count as damaged too.
+
 Everything here blocks.
 """
 
@@ -25,6 +27,7 @@ from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import MetaConfig, open_tables
 from dfs.metaserver.tables import schema
+from dfs.raft.storage.log import known_base
 from dfs.raft.survivor import log_end, needs_tables
 
 _log = Logger()
@@ -96,10 +99,8 @@ def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
     try:
         if not was_marked:
             return _open(config, disk)
-    except MarkerLost:
-        raise
     except StoreCorrupt as error:
-        if not disk.exists(f"{folder}/raft/identity"):
+        if not disk.exists(f"{folder}/raft/identity") or (isinstance(error, MarkerLost) and not config.is_backed_up):
             raise
         reason = str(error)
     if needs_tables(disk, f"{folder}/raft"):
@@ -144,10 +145,21 @@ def remove_aside(disk: IDisk, folder: str) -> None:
 def _open(config: MetaConfig, disk: IDisk) -> MetadataMachine:
     folder = config.open_tables(disk, f"{config.folder}/tables", config.store)
     try:
-        return MetadataMachine(folder, config.cluster_id)
+        machine = MetadataMachine(folder, config.cluster_id)
+        if config.is_backed_up:
+            _check_reach(disk, config.folder, machine.applied().index)
     except BaseException:
         folder.close()
         raise
+    return machine
+
+
+def _check_reach(disk: IDisk, folder: str, applied: int) -> None:
+    """Raises StoreCorrupt if the tables end before the log begins, unless they are empty in the place of damaged ones.
+    An engine takes a file that was emptied, cut or removed for an earlier state."""
+    base = known_base(disk, f"{folder}/raft")
+    if applied < base and (applied or not disk.exists(f"{folder}/{ASIDE}")):
+        raise StoreCorrupt(f"{folder}/tables is missing or cut short: it has {applied} of at least {base} log entries")
 
 
 def _open_if_sound(config: MetaConfig, disk: IDisk) -> MetadataMachine:

@@ -18,6 +18,9 @@ from dfs.serve.steward import Steward, host_of
 PATIENCE = 3.0
 """Seconds in which a member that has tables may still answer."""
 
+STALE_AFTER = 30.0
+"""Seconds in which a member that answers with tables must lead or catch up.  After them its tables may be too old."""
+
 FIRST_DELAY, LONGEST_DELAY = 30.0, 86_400.0
 """Seconds until the next try.  They double, because each try lists all replicas."""
 
@@ -37,6 +40,9 @@ class LostTables:
         self._not_before: float | None = None
         self._delay = FIRST_DELAY
         self._may_help = True
+        self._room: dict[str, int] = {}  # by member, the free bytes before the last try
+        self._applied: dict[str, int] = {}  # by member that has tables
+        self._applied_at = 0.0
 
     @property
     def is_at_work(self) -> bool:
@@ -50,23 +56,28 @@ class LostTables:
             alive = (node.address for node in view.nodes.values() if node.state is not NodeState.DEAD)
             self._elsewhere = tuple(address for address in alive if host_of(address) != machine.host)
             self._servers.restarts.clear()
+            self._applied = {}
             self._forget(may_help=True)
             return False
         members = self._steward.status["meta"] if self._steward.status else []
         answering = {each["name"] for each in members if each["role"] != "unreachable"}
-        if any(each["applied"] for each in members):
+        applied = {each["name"]: each["applied"] for each in members if each["applied"]}
+        if self._may_lead(applied):
             self._forget(may_help=False)
             return False
         damaged, servers = self._damaged(), self._servers
         silent = damaged.keys() - answering
         is_opening = any(not servers.last_words(name) and servers.restarts[name] < 2 for name in silent)
-        if is_opening or not any(damaged.values()):
+        if is_opening or not any(damaged[name] for name in damaged.keys() - applied.keys()):
             return False
         there = frozenset((*answering, *(record.name for disk, record in machine.in_use() if disk.is_present)))
         if self._not_before is None or not there <= self._tried_with:
             self._not_before, self._tried_with = clock.seconds() + PATIENCE, self._tried_with | there
-        if clock.seconds() < self._not_before:
+        free = self._free()
+        has_more_room = any(free.get(name, 0) > 2 * before for name, before in self._room.items())
+        if clock.seconds() < self._not_before and not has_more_room:
             return False
+        self._room = free
         try:
             done = await recover.replay_by_itself(machine, self._servers, self._runtime, self._elsewhere, self._once)
             self.obstacle, self._may_help = "", bool(done)
@@ -78,6 +89,22 @@ class LostTables:
         self._servers.restarts.clear()
         self._not_before, self._delay = clock.seconds() + self._delay, min(LONGEST_DELAY, 2 * self._delay)
         return True
+
+    def _may_lead(self, applied: dict[str, int]) -> bool:
+        """Whether one of these members with tables leads, or may soon.  Each of a pair has every change."""
+        status, now = self._steward.status, self._runtime.reactor.seconds()
+        if not applied.items() <= self._applied.items() or (status and status["leader"] in applied):
+            self._applied_at = now
+        self._applied |= applied  # a try restarts them, which is no progress
+        return bool(applied) and (self._steward.has_pair or now - self._applied_at < STALE_AFTER)
+
+    def _free(self) -> dict[str, int]:
+        """The free bytes on the disk of each member, or 0 if it is full."""
+        return {
+            record.member: 0 if disk.contents.is_full else disk.contents.space.writable
+            for disk, record in self._machine.in_use()
+            if record.member and disk.contents and disk.contents.space
+        }
 
     def _damaged(self) -> dict[str, bool]:
         """For each member that can run here, whether it has found damage."""
@@ -97,3 +124,4 @@ class LostTables:
         self.obstacle, self._not_before, self._delay, self._tried_with = "", None, FIRST_DELAY, frozenset()
         self._may_help, self._servers.is_terse = may_help, False
         self._told.clear()
+        self._room.clear()

@@ -24,7 +24,7 @@ from dfs.codec.compile import Malformed
 from dfs.disk.errors import DiskError, NotFound
 from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
-from dfs.metaserver.damaged_tables import ASIDE, has_tables
+from dfs.metaserver.damaged_tables import has_tables, was_damaged
 from dfs.metaserver.tables.transaction import MOST_MS
 from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -129,7 +129,7 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
     if any(epoch_of(view.term) > machine.notes.epoch for view in views):
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
     views = [view for view in views if epoch_of(view.term) == latest]
-    if views and (leader := leader_of(views)) and any(view.applied for view in views):  # else none has tables
+    if leader := _serving_leader(views):
         raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
     await _refuse_to_leave_out(machine, runtime)
     async with _members_stopped(servers, runtime):
@@ -138,6 +138,12 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
         if not (were_all_here and outcome):
             servers.restart_others()
     return outcome or await new_member.finish(machine, servers, runtime, tell)
+
+
+def _serving_leader(views: list[Status]) -> str | None:
+    """A member without tables leads only to hand its log over."""
+    leader = leader_of(views) if views else None
+    return leader if any(view.node == leader and view.applied for view in views) else None
 
 
 async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
@@ -171,7 +177,7 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
 async def replay_by_itself(
     machine: Machine, servers: Servers, runtime: Runtime, elsewhere: tuple[str, ...], tell: Callable[[str], None]
 ) -> str:
-    """If no member has tables, give one those of the backup.  Its log and its vote stay, so no change can be lost.
+    """If no member with tables can lead, give one those of the backup.  Its log and vote stay, so no change is lost.
 
     Returns what to tell the owner, or "" if tables are not what the cluster lacks.  Raises CommandFailed.
 
@@ -181,13 +187,13 @@ async def replay_by_itself(
         views = await ask_all(runtime, list(machine.addresses), via=machine.login)
     except DFSError:
         views = []
-    if any(view.applied or epoch_of(view.term) > machine.notes.epoch for view in views):
+    if _serving_leader(views) or any(epoch_of(view.term) > machine.notes.epoch for view in views):
         return ""
     others = [view for view in views if not machine.is_local(view.node) and epoch_of(view.term) == machine.notes.epoch]
     failures = []
     async with _members_stopped(servers, runtime):
         survivors, _ = await _survivors(machine, runtime)
-        for each in _replayable(machine, survivors, others):
+        for each in _replayable(machine, *_without_stale_tables(machine, survivors, others)):
             tell("no metadata member has sound tables; looking for their backup on the chunk servers")
             try:
                 return await new_member.replay(machine, runtime, tell, each.disk, elsewhere)
@@ -202,15 +208,43 @@ def _replayable(machine: Machine, survivors: list[Survivor], others: list[Status
     """The voter with the longest log, and then those that can get the rest of it.
 
     A minority gets no tables, because a restore would find files that its log lacks.  One of two has every change."""
-    current = [each for each in survivors if each.disk.record and machine.has_current_member(each.disk.record)]
-    if not current or any(each.has_tables for each in current):
+    current = _current(machine, survivors)
+    if not current or any(each.has_tables for each in current) or any(view.applied for view in others):
         return []
-    current.sort(key=lambda each: (each.end.term, each.end.index), reverse=True)
-    end, voters = current[0].end, current[0].end.configuration.voters
-    if len(voters) > 2 and _with_log(machine, current, others) is None:
+    if len(current[0].end.configuration.voters) > 2 and _with_log(machine, current, others) is None:
         return []
+    return _near(current)
+
+
+def _current(machine: Machine, survivors: list[Survivor]) -> list[Survivor]:
+    """Those of the present history, the longest log first."""
+    current = (each for each in survivors if each.disk.record and machine.has_current_member(each.disk.record))
+    return sorted(current, key=lambda each: (each.end.term, each.end.index), reverse=True)
+
+
+def _near(current: list[Survivor]) -> list[Survivor]:
+    """The voters that can get the rest of the longest log."""
+    end = current[0].end
     near = (each for each in current if each.end.term == end.term and each.end.index >= end.base)
-    return [each for each in near if each.name in voters]
+    return [each for each in near if each.name in end.configuration.voters]
+
+
+def _without_stale_tables(
+    machine: Machine, survivors: list[Survivor], others: list[Status]
+) -> tuple[list[Survivor], list[Status]]:
+    """The same members.  If they are a majority but none with tables can ever lead, they count as having no tables.
+
+    A learner cannot lead, nor can a voter that needs entries which the others have compacted away."""
+    current = _current(machine, survivors)
+    if _with_log(machine, current, others) is None:
+        return survivors, others
+    base = min((each.end.base for each in _near(current)), default=0)
+    reach = {each.name: each.end.index for each in current if each.has_tables}
+    reach |= {view.node: view.applied for view in others if view.applied}
+    if any(index >= base for name, index in reach.items() if name in current[0].end.configuration.voters):
+        return survivors, others
+    lacking = [evolve(each, has_tables=False) if each.name in reach else each for each in survivors]
+    return lacking, [evolve(view, applied=0) for view in others]
 
 
 def _other_disk(machine: Machine, name: str, survivor: str) -> KnownDisk | None:
@@ -296,6 +330,7 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell:
     survivors, errors = await _survivors(machine, runtime)
     if epoch != machine.notes.epoch:
         raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
+    survivors, others = _without_stale_tables(machine, survivors, others)
     if not any(each.has_tables for each in survivors):
         _refuse_restore(machine, others, errors)
         return await new_member.make(machine, runtime, tell, _with_log(machine, survivors, others))
@@ -335,7 +370,7 @@ def _inspect(folder: Folder, is_interrupted: bool) -> tuple[LogEnd, float | None
     """The end of the disk's log, and the time of its last entry that has one.  The time of the log's file would be that
     of the member's last start."""
     files, log = folder.files, f"{folder.root}/{METADATA}/raft"
-    if not files.exists(f"{folder.root}/{METADATA}/{ASIDE}"):
+    if not was_damaged(files, f"{folder.root}/{METADATA}"):
         files.stat(f"{folder.root}/{METADATA}/tables/STORE")
     end = log_end(files, log, is_interrupted)
     with closing(last_commands(files, log)) as payloads, suppress(NotUnderstood, Malformed):

@@ -32,7 +32,7 @@ from dfs.raft.core.types import SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.messages import Entry
 from dfs.raft.storage.log_format import HEADER_LENGTH, SECTOR, encode_batch, sectors
-from dfs.raft.storage.mirrored_record import MirroredRecord
+from dfs.raft.storage.mirrored_record import MirroredRecord, peek
 from dfs.raft.storage.recovery import Recovered, recover
 from dfs.raft.storage.segment import NoSpace, Segment, corrupt, segment_name
 
@@ -40,6 +40,13 @@ BOUNDARY_NAME = "boundary"
 BOUNDARY_KIND = 2
 SEGMENT_LENGTH = LOG_SEGMENT
 _BOUNDARY = struct.Struct(">QQQ")
+
+
+def known_base(disk: IDisk, folder: str) -> int:
+    """An index up to which a closed log has surely been compacted, or 0.  It reads no segment."""
+    payload = peek(disk, f"{folder}/{BOUNDARY_NAME}", BOUNDARY_KIND)
+    return int(_BOUNDARY.unpack_from(payload)[0]) if payload else 0
+
 
 class Log:
     """The open log.  Every method blocks; one thread at a time.  After any error but NoSpace it is not used again."""

@@ -18,6 +18,7 @@ One copy, at offset 0 and again at offset 4,096 (big endian)::
 from __future__ import annotations
 
 import struct
+from contextlib import closing, suppress
 
 from attrs import frozen
 from crc32c import crc32c
@@ -64,6 +65,16 @@ def decode_copy(kind: int, data: bytes) -> Copy | None:
     if crc32c(payload, crc32c(data[: _HEAD.size])) != _CHECKSUM.unpack_from(data, _HEAD.size)[0]:
         return None
     return Copy(sequence, payload)
+
+
+def peek(disk: IDisk, path: str, kind: int) -> bytes | None:
+    """The payload of the older valid copy, without any write.  None if there is none: an opening then says why."""
+    copies = []
+    for offset in COPY_OFFSETS:
+        with suppress(DiskError), closing(disk.open(path, writable=False)) as file:
+            if copy := decode_copy(kind, file.pread(_HEAD_LENGTH + MAX_PAYLOAD, offset)):
+                copies.append(copy)
+    return min(copies, key=lambda copy: copy.sequence).payload if copies else None
 
 
 class MirroredRecord:

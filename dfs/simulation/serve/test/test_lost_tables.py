@@ -6,7 +6,7 @@ from dfs.metaserver.cluster import backup_log, disk_space
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MOST_REPLAYS, WEEK, note_damage
 from dfs.protocol.messages import ProblemKind
-from dfs.serve import restore
+from dfs.serve import lost_tables, restore
 from dfs.serve.record import METADATA
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.faults.tables import fail_a_check
@@ -102,6 +102,68 @@ class LostTablesTests(ServeCase):
         self.wait(100.0)
         self.assertEqual((self.told("made anew"), self.told("too few metadata members")), (0, 1))
         nas.mount(ONE)
+        self.wait()
+        self.check_whole()
+
+    def check_missing(self, disks, remove):
+        nas = self.backed_up(disks)
+        nas.kill()
+        for drive in nas.drives.values():
+            remove(drive.files)
+        self.boot(nas, *nas.drives)
+        self.wait()
+        self.check_whole()
+
+    def test_tables_are_gone(self):
+        """A check of the file system has taken their files, so that no engine finds damage (S82)."""
+        self.check_missing(1, lambda files: files.remove_tree(f"{FOLDER}/tables/tables-000001"))
+
+    def test_tables_of_two_members_are_gone(self):
+        """The same with members that wait for each other's snapshot (S82)."""
+        self.check_missing(2, lambda files: files.remove_tree(f"{FOLDER}/tables"))
+
+    def test_marker_is_gone(self):
+        """Under `dfs serve` nobody is there to put it back (S82)."""
+        self.check_missing(1, lambda files: files.unlink(f"{FOLDER}/tables/STORE"))
+
+    def with_stale_third(self):
+        """It was away so long that the logs of the others cannot bring it up to date.  Those lose their tables."""
+        nas = self.backed_up(3)
+        nas.pull(THREE)
+        self.wait()
+        self.write_segments()
+        self.ask(lambda client: client.backups.make())
+        self.write_segments()
+        self.damage()
+        self.boot(nas, ONE, TWO, THREE)
+        self.wait(50.0)
+        return nas
+
+    def test_only_stale_tables_are_left(self):
+        """They can never lead, so they do not hold up the replay (S82)."""
+        self.with_stale_third()
+        self.check_whole()
+
+    def test_recovery_beside_stale_tables(self):
+        """Nor do they make `--recover` say that nothing is wrong (S82)."""
+        self.patch(restore, "MOST_REPLAYS", 0)
+        nas = self.with_stale_third()
+        self.wait(100.0)
+        self.assertEqual((self.told("cannot be replaced"), self.told("looking for")), (1, 1))
+        self.recover(nas)
+        self.check_whole()
+
+    def test_room_is_made(self):
+        """The next try does not wait for the delay, which may have grown to a day (S82)."""
+        self.patch(lost_tables, "FIRST_DELAY", lost_tables.LONGEST_DELAY)
+        files = self.backed_up(1).drives[ONE].files
+        self.damage()
+        self.wait(2.0)
+        for _ in range(30):  # it also takes the ballast that the member gives back
+            files.fill(0)
+            self.wait(0.5)
+        self.assertEqual(self.told("the service goes on by itself"), 1)
+        files.fill(files.capacity)
         self.wait()
         self.check_whole()
 
