@@ -7,15 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from dfs.serve.record import KEY_FILES, RECORD_FILES
+from dfs.client.health import Health
+from dfs.metaserver.damaged_tables import note_damage
+from dfs.serve.record import KEY_FILES, METADATA, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.serve.drives import ROOT
-from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner, record_of
 from dfs.simulation.world.dice import Dice
 
 MAX_MACHINES, MAX_DRIVES = 3, 7
+HEALING = 60.0  # seconds in which lost tables must be back
 YEAR = 365 * 86_400.0
 
 Event = Callable[[Owner, ServedMachine, Dice], Awaitable[None]]
@@ -25,14 +28,19 @@ def _mounted(machine: ServedMachine) -> list[str]:
     return [path for path in machine.drives if machine.is_mounted(path)]
 
 
-async def _may_lose_a_disk(owner: Owner) -> bool:
-    """All is mounted and running, and the cluster says that files and names survive one more loss."""
+async def _sound_health(owner: Owner) -> Health | None:
+    """None unless all is mounted and running, and the cluster has no problem."""
     if any(machine.leaves_out for machine in owner.machines):
-        return False
+        return None
     if not all(machine.is_announced and machine.is_mounted(path) for machine, path, _ in owner.drives()):
-        return False
+        return None
     health = await owner.health()
-    survives = health.survives if health and health.is_complete and not health.problems else None
+    return health if health and health.is_complete and not health.problems else None
+
+
+async def _may_lose_a_disk(owner: Owner) -> bool:
+    """The cluster is sound, and says that files and names survive one more loss."""
+    survives = health.survives if (health := await _sound_health(owner)) else None
     return survives is not None and survives.total.disks > 0
 
 
@@ -94,6 +102,38 @@ async def file_rots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     name, other = dice.shuffled(dice.pick([RECORD_FILES, KEY_FILES]))
     if (content := peek(files, f"{ROOT}/{name}")) and content == peek(files, f"{ROOT}/{other}"):
         files.flip_bits(f"{ROOT}/{name}", dice.below(len(content)), 1 << dice.below(8))
+
+
+async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Those of all members, after a backup and a later change.  They must heal without the owner, also over a power
+    cut.  It happens once in a run, and the logs stay short from then on."""
+    if any(each.launcher.member_config is ShortLogConfig for each in owner.machines) or not await _sound_health(owner):
+        return
+    for _, _, drive in owner.drives():
+        drive.files.crash_at(None)
+    for each in owner.machines:
+        each.launcher.member_config = ShortLogConfig
+        each.start()
+    await owner.sleep(3 * DEAD_AFTER)
+    async with owner.client() as client:
+        await client.backups.make()
+    await owner.delete(machine, dice.pick(list(owner.ledger.files)))
+    await owner.store(machine, b"newer than the backup")
+    await owner.sleep(3.0)
+    for each in owner.machines:
+        each.kill()
+        for files in (drive.files for drive in each.drives.values() if drive.files.exists(f"{ROOT}/{METADATA}")):
+            if dice.chance(0.7):
+                note_damage(files, f"{ROOT}/{METADATA}", "a page fails its check")
+            else:
+                files.remove_tree(f"{ROOT}/{METADATA}/tables")
+        each.start()
+    if dice.chance(0.5):
+        await owner.sleep(dice.below(100) / 10)
+        machine.cut_power()
+        machine.start()
+    await owner.sleep(HEALING)
+    assert await owner.health(), "the tables were not made anew"
 
 
 async def machine_joins(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -158,6 +198,7 @@ EVENTS: tuple[tuple[Event, float], ...] = (
     (disk_is_retired, 2.0),
     (disk_fills, 1.0),
     (file_rots, 1.0),
+    (tables_are_lost, 2.0),
     (machine_joins, 1.0),
     (process_is_killed, 1.5),
     (power_is_cut, 1.5),

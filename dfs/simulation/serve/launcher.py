@@ -13,6 +13,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.options import parse_peers
 from dfs.metaserver.server import MetaServer
+from dfs.raft.config import NodeConfig
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Neighbours, Runtime
 from dfs.serve.launching import Start
@@ -26,17 +27,26 @@ DEAD_AFTER = 8.0
 """Seconds; with TICK and the times of reports, the only settings that are not the defaults.  They keep a run short."""
 
 
+class ShortLogConfig(MetaConfig):
+    """A member that keeps only the log which a backup or another member needs, as if the run had written much."""
+
+    def raft(self) -> NodeConfig:
+        return evolve(super().raft(), trailing_length=0, segment_length=4096, sync_interval=1.0)
+
+
 class SimulatedLauncher:
     """See :class:`dfs.serve.launching.ILauncher`.  It is the key file too.  There is no gateway.
 
     :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
     :ivar running: the servers that were started and are not known to have ended, by the number of their start.
+    :ivar member_config: for the members that start from now on.
     """
 
     path = "key"
 
     def __init__(self, machine: SimulatedHost, system: SimulatedSystem) -> None:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
+        self.member_config = MetaConfig
         self._machine, self._system = machine, system
         self._key, self._count = b"", 0
         self._neighbours: Neighbours = {}  # the members of a machine see each other, as those of one process do
@@ -60,7 +70,7 @@ class SimulatedLauncher:
         host.disk, host.power_cut, host.wall_offset = files, self._machine.power_cut, self._machine.wall_offset
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
-        build = partial(_member, self._neighbours) if plugin == "dfs-meta" else _chunk_server
+        build = partial(_member, self.member_config, self._neighbours) if plugin == "dfs-meta" else _chunk_server
         node = SimulatedNode(host, partial(build, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
@@ -88,10 +98,10 @@ class SimulatedLauncher:
 
 
 def _member(
-    neighbours: Neighbours, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk,
-    end: Callable[[str], None],
+    kind: type[MetaConfig], neighbours: Neighbours, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime,
+    disk: IDisk, end: Callable[[str], None],
 ) -> Program:  # fmt: skip
-    config = MetaConfig(
+    config = kind(
         node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
         invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
         cluster_key=key, store="memory", protect=True, keep_deleted=7 * 86_400.0, tick=TICK, election_ticks=10,
