@@ -23,7 +23,6 @@ from twisted.trial.unittest import SkipTest
 
 from bench.lab.case import LabCase
 from bench.lab.network import address, ip
-from dfs.test.functional.cluster import end
 from dfs.test.functional.served import Served, content
 from dfs.test.pieces import ROOT
 
@@ -48,11 +47,8 @@ class ChartCase(LabCase):
 
 
 class ApiServerTests(ChartCase):
-    def spawn(self, program: str, *flags: str) -> None:
-        with (log := Path(self.folder, f"{program}.log")).open("wb") as out:
-            process = subprocess.Popen([PROGRAMS / program, *flags], cwd=self.folder, env={}, stdout=out, stderr=out)
-        self.addCleanup(end, process)
-        self.served.append(Served(process, log, log))
+    def start_server(self, program: str, *flags: str) -> None:
+        self.served.append(self.spawn_logged(program, [str(PROGRAMS / program), *flags], env={}))
 
     def call(self, path: str, body: object = None) -> str:
         """Raises OSError, also for a refusal."""
@@ -78,8 +74,8 @@ class ApiServerTests(ChartCase):
         self.token = random.Random().randbytes(16).hex()
         Path(self.folder, "tokens").write_text(f"{self.token},admin,1,system:masters\n")
         subprocess.run(["openssl", "genrsa", "-out", f"{self.folder}/key"], check=True, capture_output=True)
-        self.spawn("etcd", "--unsafe-no-fsync")
-        self.spawn(
+        self.start_server("etcd", "--unsafe-no-fsync")
+        self.start_server(
             "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1", "--cert-dir=.",
             f"--advertise-address={address(5)}", "--token-auth-file=tokens", "--service-account-issuer=test",
             "--service-account-key-file=key", "--service-account-signing-key-file=key",
@@ -94,10 +90,12 @@ class ApiServerTests(ChartCase):
         for words in (["install"], ["upgrade", "--set=replicas=3,env.DFS_TRASH=30d,extraArgs={--domain=s3.test}"]):
             self.helm(*words, *release)
             secrets.append(json.loads(self.call("/api/v1/namespaces/s3/secrets/dfs-peers"))["data"])
-        self.assertEqual(secrets[0], secrets[1])
+        self.assertEqual(secrets[0]["DFS_PEER_SECRET"], secrets[1]["DFS_PEER_SECRET"])
+        self.assertEqual([len(b64decode(each["PEERS"]).split(b",")) for each in secrets], [1, 3])
         budget = json.loads(self.call("/apis/policy/v1/namespaces/s3/poddisruptionbudgets/dfs"))["spec"]
         spec = json.loads(self.call("/apis/apps/v1/namespaces/s3/statefulsets/dfs"))["spec"]
         self.assertEqual(budget, {"maxUnavailable": 1, "selector": spec["selector"]})
+        self.assertEqual(spec["template"]["metadata"]["annotations"], {"dfs/peers": "3"})
         pod, claims = spec["template"]["spec"], [each["metadata"]["name"] for each in spec["volumeClaimTemplates"]]
         pod["volumes"] += [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
         self.call("/api/v1/namespaces/s3/pods", {"metadata": {"name": "dfs-0"}, "spec": pod})
@@ -141,7 +139,8 @@ class PodTests(ChartCase):
         before = [*self.on(pod + 1), "unshare", "--mount", "--uts", "sh", "-c", script, "sh"]
         self.assertEqual(self.container["args"][:2], ["dfs", "serve"])
         home = f"{self.folder}/home{len(self.served)}"
-        self.pods[pod] = self.start(self.container["args"][2:], before, XDG_CONFIG_HOME=home, XDG_STATE_HOME=home)
+        words = [word.replace("$(PEERS)", self.environment["PEERS"]) for word in self.container["args"][2:]]
+        self.pods[pod] = self.start(words, before, XDG_CONFIG_HOME=home, XDG_STATE_HOME=home)
         self.dir = next(iter(self.volumes[pod].values()))
 
     def delete(self, *pods: int) -> None:

@@ -21,7 +21,8 @@ spec:
     metadata:
       labels:
         {{- include "dfs.selector" . | nindent 8 }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      # The count restarts the pods when PEERS changes.
+      annotations: {{ toJson (merge (dict "dfs/peers" (toString .Values.replicas)) (.Values.podAnnotations | default dict)) }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false  # their variables would begin with DFS_
@@ -46,7 +47,7 @@ spec:
           args:
             - dfs
             - serve
-            - --peers={{ include "dfs.peers" . }}
+            - --peers=$(PEERS)
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
