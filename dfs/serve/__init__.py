@@ -14,7 +14,6 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     steward     keeps the cluster in step with the disks
     metadata_disk  its part in `--metadata`: a disk with a member and no chunks
     joining     a new machine joins a cluster
-    peers       machines that share a secret invite and find each other; peer_protocol: their messages
     recover     goes on from a surviving metadata member
     lost_tables when no member has tables, has them made anew if that loses nothing
 

@@ -24,8 +24,8 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
     """Make the first folder a disk of that cluster. A machine that has joined already needs nothing.
 
     :param login: the invitation.
-    :param disks: the names of the cluster's disks, if the machine's name is known to be its own.  It keeps that name
-        then, and replaces the disks that it had before.
+    :param disks: those that the machine had before, if its name is known to be its own.  It keeps that name then,
+        and replaces them.
     """
     if machine.key:
         if login.cluster.hex() != machine.cluster:

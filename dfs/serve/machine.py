@@ -106,6 +106,7 @@ class Machine:
     :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
     :ivar served_epoch: the latest that this machine remembers, whatever its disks say.
     :ivar peer_members: the addresses that the peers have just given for their members, by name.
+    :ivar has_foreign_peer: one of the peers has just said that it belongs to another cluster.
     :param tell: gets a sentence when the state of a disk changes.
     """
 
@@ -121,6 +122,7 @@ class Machine:
         self.key = b""
         self.notes = Notes()
         self.peer_members: Mapping[str, str] = {}
+        self.has_foreign_peer = False
         self.recoveries_followed = self.served_epoch = 0
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK
@@ -334,9 +336,8 @@ class Machine:
         self._use(disk, DiskRecord(self.cluster, name, 0, self.notes))
 
     def note_lost(self, names: Collection[str]) -> None:
-        """This machine has returned with empty folders.  They replace its disks among these of the cluster."""
-        own = [name for name in names if machine_of(name) == self.name]
-        self.note(disks={name: KnownDisk(path, "/", True) for name, path in zip(own, cycle(self.options.paths))})
+        """This machine has returned with empty folders.  They replace these former disks."""
+        self.note(disks={name: KnownDisk(path, "/", True) for name, path in zip(names, cycle(self.options.paths))})
 
     def _data_name(self, names: Collection[str]) -> str:
         numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]

@@ -3,83 +3,81 @@
 A machine without disks of a cluster joins any peer that has some.  It makes a new cluster only if *all* peers say that
 they have none, and its name sorts first.  Silence never counts, so a machine that returns empty cannot make a
 second cluster.  Peers are counted by the names in their answers, because stale DNS may lead two host names to one.
+That holds only while the list is complete, so a machine does not enter unless its own list names it.
 
-The secret is not the cluster's key.  So either can be changed without the other, and two clusters never get one id.
+The machines use the connections of servers, with the hash of the secret in the place of the cluster's key.  The two
+are independent.  So either can be changed without the other, and two clusters never get one id.
 """
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+import hashlib
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
+from typing import NoReturn
 
-from attrs import asdict, evolve, field, fields_dict, frozen
+from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.internet.error import CannotListenError
+from zope.interface import implementer
 
 from dfs.client.admin.invitations import make_invitation
 from dfs.client.api import connect
-from dfs.client.concurrency import gather, pause
-from dfs.client.errors import DFSError
+from dfs.client.concurrency import cancellable, gather, pause
 from dfs.client.logins import Login
+from dfs.protocol.connecting import dial
+from dfs.protocol.connecting.listen import ServerFactory
+from dfs.protocol.errors import BadRequest, DFSError, Forbidden
+from dfs.protocol.interfaces import IConnection, Identity, IService
+from dfs.protocol.messages import AskPeer, PeerMember, PeerState
+from dfs.protocol.security.keys import KeyRing
+from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.serve import peer_protocol
+from dfs.runtime.local_cluster import machine_of
 from dfs.serve.joining import InvitationRefused, join
 from dfs.serve.machine import Machine
 from dfs.serve.network import PEER_PORT
-from dfs.serve.peer_protocol import Listener, NoAnswer, Seal
 
-MAX_PEERS = 32
 MIN_SECRET = 24  # characters
+MAX_CONNECTIONS = 128
 INTERVAL = 2.0
 PATIENCE = 3.0
-STATE, INVITE = b"state", b"invite"
+TIMEOUT = 10.0
+OTHER_LIST = "has other --peers: give all machines the same list"
 
 
-@frozen
-class Answer:
-    """What a machine says of itself, as JSON.  Unknown fields are left out, so later releases may add some.
-
-    :ivar start: drawn at each start.  By it a machine knows its own answer.
-    :ivar cluster: the id in hex, "" while it has none.
-    :ivar members: the addresses of those on its disks, by name.
-    :ivar invitation: a login, if one was asked for and the cluster has a leader.
-    :ivar disks: the names of all the cluster's disks; only with an invitation.
-    """
-
-    name: str
-    start: str
-    cluster: str = ""
-    epoch: int = 0
-    members: Mapping[str, str] = field(factory=dict)
-    invitation: str = field(default="", repr=False)
-    disks: Sequence[str] = ()
-
-
-def obstacle(own: Answer, answers: Mapping[str, Answer], silent: Mapping[str, str]) -> str:
+def obstacle(own: PeerState, answers: Mapping[str, PeerState], silent: Mapping[str, DFSError]) -> str:
     """Why a new machine must wait.  If that is "", it joins the cluster in the answers, or else makes one.  Pure."""
     for host, answer in answers.items():
         if answer.name == own.name and answer.start != own.start:
             return f"{host} is called {own.name} too: give each machine its own --name"
-    if clusters := {answer.cluster: host for host, answer in answers.items() if answer.cluster}:
+    names = {answer.name for answer in answers.values()}
+    clusters = {answer.cluster: host for host, answer in answers.items() if answer.cluster}
+    if clusters and own.name in names:
         return f"{' and '.join(clusters.values())} belong to different clusters" if len(clusters) > 1 else ""
     if silent:
-        return "; ".join(f"{host} {reason}" for host, reason in silent.items())
-    names = {answer.name for answer in answers.values()}
+        return "; ".join(error.message for error in silent.values())
     if len(names) < len(answers) or own.name not in names:
-        return "--peers must name each machine once, this one too"
+        return "--peers must name each machine once, this one too (with the Helm chart, set `replicas`)"
+    for host, answer in answers.items():
+        if answer.hosts != own.hosts:
+            return f"{host} {OTHER_LIST}"
     return "" if own.name == min(names) else f"{min(names)} makes the cluster"
 
 
+@implementer(IService)
 class Peers:
     def __init__(self, machine: Machine, secret: bytes, runtime: Runtime, tell: Callable[[str], None]) -> None:
         self._machine, self._runtime, self._tell = machine, runtime, tell
-        self._seal, self._start = Seal(secret, runtime.entropy), runtime.entropy(8).hex()
+        self._start = runtime.entropy(16)
+        self._identity = Identity(Role.META, machine.name, b"", b"", KeyRing(hashlib.sha256(secret).digest()))
 
     def listen(self) -> None:
         """Answer until the process ends.  Call it after the disks were looked for.  Raises CommandFailed."""
-        machine, listener = self._machine, Listener(self._runtime, self._seal, self._answer)
+        machine = self._machine
+        listener = ServerFactory(self._runtime, self._identity, self, max_connections=MAX_CONNECTIONS)
         if not machine.key:
             machine.first_disk()  # a machine whose disks are unmounted or unreadable must not say that it has none
         try:
@@ -98,19 +96,26 @@ class Peers:
             await pause(self._runtime.reactor, INTERVAL)
 
     async def watch(self) -> None:
-        """Keep the machine's ``peer_members`` up to date, until this is cancelled."""
+        """Keep the machine's ``peer_members`` and ``has_foreign_peer`` up to date, until this is cancelled."""
         machine = self._machine
-        strangers: set[str] = set()
+        told: list[str] = []
         while True:
-            answers, _ = await self._ask_all()
-            members: dict[str, str] = {}
-            for host, answer in answers.items():
-                if answer.cluster == machine.cluster and answer.epoch >= machine.notes.epoch:
-                    members |= answer.members if answer.start != self._start else {}
-                elif answer.cluster not in ("", machine.cluster) and host not in strangers:
-                    strangers.add(host)
-                    self._tell(f"the peer {host} belongs to another cluster: check its disks and --peers")
-            machine.peer_members = members
+            answers, silent = await self._ask_all()
+            machine.peer_members = {
+                member.name: member.address
+                for each in answers.values()
+                if each.cluster == machine.cluster and each.epoch >= machine.notes.epoch and each.start != self._start
+                for member in each.members
+            }
+            foreign = [host for host, each in answers.items() if each.cluster not in ("", machine.cluster)]
+            machine.has_foreign_peer = bool(foreign)
+            faults = [f"{host} belongs to another cluster: check its disks and --peers" for host in foreign]
+            faults += [f"{host} {OTHER_LIST}" for host, each in answers.items() if each.hosts != self._state().hosts]
+            faults += [error.message for error in silent.values() if isinstance(error, Forbidden)]
+            for fault in faults:
+                if fault not in told:
+                    self._tell(f"the peer {fault}")
+            told = faults
             await pause(self._runtime.reactor, INTERVAL)
 
     async def _try_to_enter(self) -> str:
@@ -123,47 +128,70 @@ class Peers:
             self._machine.found()
         for host in inviters:
             try:
-                if (answer := await self._ask(host, INVITE)).invitation:
+                if (answer := await self._ask(host, wants_invitation=True)).invitation:
                     await join(self._machine, Login.parse(answer.invitation), self._runtime, answer.disks)
                     return ""
                 reason = f"the cluster of {host} has no leader"
-            except NoAnswer as error:
-                reason = f"{host} {error}"
             except (DFSError, InvitationRefused) as error:
                 reason = f"the cluster of {host} cannot be joined: {error.message}"
         return reason
 
-    async def _ask(self, host: str, question: bytes) -> Answer:
-        """Raises NoAnswer."""
-        said = json.loads(await peer_protocol.ask(self._runtime, self._seal, host, question))
-        return Answer(**{name: value for name, value in said.items() if name in fields_dict(Answer)})
+    async def _ask(self, host: str, wants_invitation: bool = False) -> PeerState:
+        """Raises DFSError."""
+        address = str(Address(host, PEER_PORT))
+        dialing = dial.connect(self._runtime, address, self._identity, Purpose.CONTROL, timeout=PATIENCE)
+        try:
+            with closing(await cancellable(dialing, lambda late: late.close())) as connection:
+                answer = await cancellable(connection.call(AskPeer(wants_invitation), TIMEOUT))
+        except Forbidden:
+            raise Forbidden(f"{host} has another DFS_PEER_SECRET") from None
+        assert isinstance(answer, PeerState)
+        return answer
 
-    async def _ask_all(self) -> tuple[dict[str, Answer], dict[str, str]]:
+    async def _ask_all(self) -> tuple[dict[str, PeerState], dict[str, DFSError]]:
         """The answers, and why the other hosts gave none."""
 
-        async def one(host: str) -> tuple[str, Answer | str]:
+        async def one(host: str) -> tuple[str, PeerState | DFSError]:
             try:
-                return host, await self._ask(host, STATE)
-            except NoAnswer as error:
-                return host, str(error)
+                return host, await self._ask(host)
+            except DFSError as error:
+                return host, error
 
         outcomes = await gather(self._runtime.reactor, map(one, self._machine.options.peers))
-        answers = {host: each for host, each in outcomes if isinstance(each, Answer)}
-        return answers, {host: each for host, each in outcomes if isinstance(each, str)}
+        answers = {host: each for host, each in outcomes if isinstance(each, PeerState)}
+        return answers, {host: each for host, each in outcomes if isinstance(each, DFSError)}
 
-    def _state(self) -> Answer:
+    def _state(self) -> PeerState:
         machine = self._machine
         own = [record for _, record in machine.in_use() if machine.has_current_member(record)]
-        members = {record.member: str(Address(machine.host, record.member_port)) for record in own}
-        return Answer(machine.name, self._start, machine.cluster if machine.key else "", machine.notes.epoch, members)
+        members = tuple(PeerMember(record.member, str(Address(machine.host, record.member_port))) for record in own)
+        cluster, hosts = machine.cluster if machine.key else "", tuple(sorted(machine.options.peers))
+        return PeerState(machine.name, self._start, cluster, machine.notes.epoch, hosts, members)
 
-    async def _answer(self, question: bytes) -> bytes:
+    async def _answer(self, asker: str, request: AskPeer) -> object:
         answer = self._state()
-        if question == INVITE and self._machine.in_use():
+        if request.wants_invitation and self._machine.in_use():
             admin = self._machine.login
             with suppress(DFSError):  # the peer tells that it got no invitation, and asks again
                 async with connect(admin.meta, runtime=self._runtime, patience=PATIENCE, login=admin) as client:
-                    disks = [node.name for node in await client.operator.nodes()]
+                    disks = tuple(node.name for node in await client.operator.nodes() if machine_of(node.name) == asker)
                     login = evolve(await make_invitation(client.users, self._runtime), meta=admin.meta)
                     answer = evolve(answer, invitation=login.line(), disks=disks)
-        return json.dumps(asdict(answer)).encode()
+        return answer
+
+    # ---- IService
+
+    def handle(self, connection: IConnection, request: object) -> Deferred[object]:
+        """The table of messages lets AskPeer through only from those who have proven the secret."""
+        if not isinstance(request, AskPeer):
+            self._refuse()
+        return Deferred.fromCoroutine(self._answer(connection.peer.name, request))
+
+    def connected(self, connection: IConnection) -> None:
+        """Nothing is kept of a connection."""
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise BadRequest(f"port {PEER_PORT} serves only `dfs serve --peers`", "name the port of a metadata member")
+
+    disconnected = connected
+    put_opened = get_opened = message_received = _refuse

@@ -145,6 +145,8 @@ class Service:
     def _is_ready(self, view: View, is_new: bool) -> bool:
         """With peers the own members must have caught up, and a new cluster stores nothing before it has spread."""
         machine = self._machine
+        if machine.has_foreign_peer:  # a load balancer would spread the files over two clusters
+            return False
         if machine.options.peers and self._age() < PEERS_TIMEOUT:
             own = {record.member for disk, record in machine.in_use() if not disk.problem}
             if not all(each.alive and each.caught_up for each in view.members.members if each.name in own):

@@ -28,6 +28,7 @@ from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.sigterm import expect_sigterm
 from dfs.disk.real import memory_file
+from dfs.protocol.messages import MAX_PEERS
 from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
@@ -40,7 +41,7 @@ from dfs.runtime.supervisor import stop_signals
 from dfs.serve import network, recover
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
-from dfs.serve.peers import MAX_PEERS, MIN_SECRET, Peers
+from dfs.serve.peers import MIN_SECRET, Peers
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 
@@ -81,7 +82,7 @@ def _peers(text: str) -> tuple[str, ...]:
     if len(hosts) > MAX_PEERS:
         raise argparse.ArgumentTypeError(f"name at most {MAX_PEERS} peers")
     for host in hosts:
-        if not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?", host, re.ASCII):
+        if len(host) > 253 or not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*\.?", host, re.ASCII):
             raise argparse.ArgumentTypeError(f"{host!r} is not a host name or an IPv4 address; write nas1,nas2,nas3")
     return tuple(dict.fromkeys(hosts))
 
@@ -204,7 +205,7 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("--recover goes with neither --join nor --install", "")
     if options.peers and (options.join or options.install):
         raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
-    options.peer_secret = os.fsencode(os.environ.get("DFS_PEER_SECRET", "").strip())
+    options.peer_secret = os.fsencode(os.environ.get("DFS_PEER_SECRET", "").removeprefix("\ufeff").strip())
     if options.peers and len(options.peer_secret) < MIN_SECRET:
         hint = "give all machines the same one, such as the output of `openssl rand -hex 16`"
         raise UsageError(f"--peers needs DFS_PEER_SECRET, with at least {MIN_SECRET} random characters", hint)

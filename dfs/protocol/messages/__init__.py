@@ -13,7 +13,7 @@
     health    damage, disks, quarantine, comparison of inventories
     space     what holds the space, and what frees it
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
-    machines  invitations; the certificate authority
+    machines  invitations and peers; the certificate authority
     members   metadata servers: membership, status, checkpoints
     safety    alarms, the census of chunks, the labels of disks
     metrics   counters of requests; the overview of the console

@@ -5,13 +5,17 @@ from __future__ import annotations
 import re
 from typing import Annotated
 
-from dfs.codec.fields import Blob
+from attrs import field
+
+from dfs.codec.fields import U64, AtMost, Blob, Bytes16, Text
 from dfs.codec.record import record
+from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.keys import RingBytes
 from dfs.protocol.messages.users import User
-from dfs.protocol.values import NodeName
+from dfs.protocol.values import Address, NodeName
 
+MAX_PEERS = 32
 INVITED = "invitation."
 """The names of the users that stand for invitations begin with this."""
 
@@ -36,6 +40,41 @@ class Joined:
 
     ring: RingBytes
     name: NodeName
+
+
+@record
+class AskPeer:
+    """One machine of `dfs serve --peers` asks another.  The connection proves their secret, not the cluster's key."""
+
+    wants_invitation: bool
+
+
+@record
+class PeerMember:
+    name: NodeName
+    address: Address
+
+
+@record
+class PeerState:
+    """What a machine says of itself.
+
+    :ivar start: drawn at each start.  By it a machine knows its own answer.
+    :ivar cluster: the id in hex, "" while it has none.
+    :ivar hosts: its --peers, sorted.
+    :ivar members: those on its disks.
+    :ivar invitation: a login, if one was asked for and the cluster has a leader.
+    :ivar disks: those of the cluster that are named after the asking machine; only with an invitation.
+    """
+
+    name: NodeName
+    start: Bytes16
+    cluster: Annotated[str, Text(32)] = ""
+    epoch: U64 = 0
+    hosts: Annotated[tuple[NodeName, ...], AtMost(MAX_PEERS)] = ()
+    members: Annotated[tuple[PeerMember, ...], AtMost(MAX_META_MEMBERS)] = ()
+    invitation: Annotated[str, Text(8192)] = field(default="", repr=False)
+    disks: Annotated[tuple[NodeName, ...], AtMost(1024)] = ()
 
 
 @record

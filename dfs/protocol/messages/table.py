@@ -292,6 +292,7 @@ REQUESTS: dict[int, Entry] = {
     0x61: _server(m.GetRing, m.NewerRing, NODES),
     0x62: _server(m.SpreadRing, m.RingHolders, META_SERVERS),
     0x63: _server(m.GetProtection, m.Protection, CHUNK_SERVERS),
+    0x36: _server(m.AskPeer, m.PeerState, META_SERVERS),
 }
 
 ANSWERS: dict[int, type[Any]] = {
@@ -332,6 +333,7 @@ ANSWERS: dict[int, type[Any]] = {
     0x9A: m.Redundancy,
     0x150: m.Joined,
     0x151: m.Authority,
+    0x152: m.PeerState,
     0x190: m.SpaceUse,
     0x191: m.UploadsEnded,
     0xA0: m.Registered,

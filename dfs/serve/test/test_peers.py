@@ -1,19 +1,20 @@
-"""When a new machine may make a cluster, and whom it answers."""
+"""When a new machine may make a cluster, or join one."""
 
 import os
 import socket
 
-from twisted.internet.testing import StringTransport
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
+from dfs.protocol.errors import Disconnected
+from dfs.protocol.messages import PeerState
 from dfs.serve.machine import host_name
-from dfs.serve.peer_protocol import QUESTION, Listener, Seal
-from dfs.serve.peers import Answer, obstacle
-from dfs.simulation.world.host import World
+from dfs.serve.peers import obstacle
 
-A, B, C = (Answer(name, name) for name in "abc")
+A, B, C = (PeerState(name, name.encode()) for name in "abc")
+OFF = Disconnected("it is off")
 
 
 class ObstacleTests(SynchronousTestCase):
@@ -23,36 +24,21 @@ class ObstacleTests(SynchronousTestCase):
 
     def test_unheard(self):
         """No cluster is made while a peer is silent, or while its host name leads to another machine."""
-        self.assertEqual(obstacle(A, {"a": A, "b": B}, {"c": "is off"}), "c is off")
+        self.assertEqual(obstacle(A, {"a": A, "b": B}, {"c": OFF}), "it is off")
         self.assertIn("each machine once", obstacle(A, {"a": A, "b": B, "c": B}, {}))
         self.assertIn("this one too", obstacle(A, {"b": B, "c": C}, {}))
 
     def test_join(self):
         """One peer with a cluster is enough, unless it has the same name, or a second peer has another cluster."""
-        member = {"b": Answer("b", "other start", "01")}
-        self.assertEqual(obstacle(C, member, {"a": "is off"}), "")
+        member = {"b": PeerState("b", b"other start", "01"), "c": C}
+        self.assertEqual(obstacle(C, member, {"a": OFF}), "")
         self.assertIn("--name", obstacle(B, member, {}))
-        self.assertIn("different clusters", obstacle(C, member | {"a": Answer("a", "a", "02")}, {}))
+        self.assertIn("different clusters", obstacle(C, member | {"a": PeerState("a", b"a", "02")}, {}))
 
-
-class ListenerTests(SynchronousTestCase):
-    def test_only_fresh_questions(self):
-        """A question is answered once.  In another connection it gets an empty message, as nonsense does."""
-        runtime, asked = World(1).host("a").runtime, []
-
-        async def answer(question):
-            asked.append(question)
-            return b"answer"
-
-        listener = Listener(runtime, seal := Seal(b"secret", runtime.entropy), answer)
-        first, second, third = connections = [listener.buildProtocol(None) for _ in range(3)]
-        for each in connections:
-            each.makeConnection(StringTransport())
-        question = seal.close(b"invite", QUESTION + first.transport.value()[2:])
-        for each, message in ((first, question), (first, question), (second, question), (third, b"x")):
-            each.dataReceived(len(message).to_bytes(2) + message)
-        self.assertEqual(asked, [b"invite"])
-        self.assertEqual([each.transport.value()[18:] for each in (second, third)], [bytes(2)] * 2)
+    def test_different_lists(self):
+        """With the lists a,c and b,c both a and b would make a cluster."""
+        a, c = evolve(A, hosts=("a", "c")), evolve(C, hosts=("b", "c"))
+        self.assertIn("the same list", obstacle(a, {"a": a, "c": c}, {}))
 
 
 class CommandTests(SynchronousTestCase):
@@ -61,6 +47,11 @@ class CommandTests(SynchronousTestCase):
         self.patch(os, "environ", {"DFS_PEER_SECRET": "short"})
         for flags, words in (("a,b", "DFS_PEER_SECRET"), ("a:7000", "host name"), ("a --install", "neither")):
             self.assertIn(words, str(self.assertRaises(UsageError, parse, ["serve", "--peers", *flags.split(), "d"])))
+
+    def test_secret_from_an_editor(self):
+        """A Secret that was made from a file has that file's byte-order mark and line end."""
+        self.patch(os, "environ", {"DFS_PEER_SECRET": f"\ufeff{'s' * 24}\r\n"})
+        self.assertEqual(parse(["serve", "--peers=a", "d"]).peer_secret, b"s" * 24)
 
     def test_long_host_name(self):
         """The pods of a release with a long name are called differently."""

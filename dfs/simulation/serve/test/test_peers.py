@@ -3,6 +3,11 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.protocol.connecting.dial import connect
+from dfs.protocol.errors import BadRequest, Forbidden
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.messages import AskPeer, GetStatus
+from dfs.protocol.values import Purpose, Role
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.host import World
@@ -56,3 +61,63 @@ class PeerTests(SynchronousTestCase):
         self.world.run(15)
         self.assertEqual((friend.state.cluster, stranger.state.key), (first.state.cluster, b""))
         self.assertIn(f"{first.host.ip} has another DFS_PEER_SECRET", stranger.told[-1])
+        self.assertEqual(friend.told.count(f"the peer {stranger.host.ip} has another DFS_PEER_SECRET"), 1)
+        self.assertIn(f"the peer {first.host.ip} has other --peers", "".join(friend.told))
+
+    def test_no_secret(self):
+        """A guest gets no invitation, and a client at the wrong port is told so."""
+        first, guest = self.pods[0], Identity(Role.CLIENT, "guest", b"", b"", b"")
+        first.start()
+        self.world.run(1)
+
+        async def ask(request):
+            connection = await connect(self.pods[1].host.runtime, f"{first.host.ip}:7000", guest, Purpose.CONTROL)
+            await connection.call(request, 5)
+
+        self.assertRaises(Forbidden, self.do, ask(AskPeer(True)))
+        self.assertIn("--peers", self.assertRaises(BadRequest, self.do, ask(GetStatus())).message)
+
+    def test_not_listed(self):
+        """After `kubectl scale` all name only the first, which would make a second cluster if it returned empty."""
+        first, second, _ = self.pods
+        first.peers = second.peers = (first.host.ip,)
+        self.start(first, second)
+        self.world.run(15)
+        self.assertEqual((first.is_announced, second.state.key), (True, b""))
+        self.assertIn("this one too", second.told[-1])
+
+    def test_two_clusters(self):
+        """A machine does not become ready while a peer has another cluster."""
+        first, second, third = self.pods
+        first.peers, second.peers = (first.host.ip,), (second.host.ip,)
+        self.start(first, second)
+        self.world.run_until(lambda: first.is_announced and second.is_announced)
+        second.peers = third.peers
+        second.start()
+        self.world.run(15)
+        self.assertFalse(second.is_announced)
+        first.kill()
+        self.world.run_until(lambda: second.is_announced, 15)
+
+    def test_grow(self):
+        """One machine becomes three and then five.  New ones wait for the old ones, also where they are most."""
+        for number in (3, 4):
+            self.pods.append(ServedMachine(self.world, f"pod-{number}"))
+            self.pods[-1].plug()
+        for before, after in ((0, 1), (1, 3), (3, 5)):
+            pods = self.pods[:after]
+            for pod in pods:
+                pod.kill()
+                pod.peers, pod.secret = tuple(each.host.ip for each in pods), b"secret %d" % after
+            self.start(*pods[before:])
+            self.world.run(5)
+            self.assertEqual(any(pod.state.key for pod in pods[before:]), not before)
+            self.start(*pods[:before])
+            self.world.run_until(lambda pods=pods: all(pod.is_announced for pod in pods), 110)
+            self.assertTrue(self.do(self.owner.store(pods[-1], b"text")))
+
+        async def read():
+            async with self.owner.client() as client:
+                return list((await self.owner.read_all(client)).values())
+
+        self.assertEqual(self.do(read()), [b"text"] * 3)
