@@ -9,13 +9,16 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping
 
-from attrs import frozen
+from attrs import field, frozen
 
 from dfs.serve.mounts import FileSystem, is_within
 from dfs.serve.record import KnownDisk
 
 MISSING = "is missing: mount its disk there, or a new one"
 UNMOUNTED = "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
+ON_HOST = "is an empty folder of the host where a disk should be mounted: mount it, and restart the container"
+UNMOUNTED_ON_HOST = f"{ON_HOST} (--any-folder uses the folder as it is)"
+MOUNT_FOLDERS = ("/mnt", "/media")
 
 
 @frozen
@@ -26,12 +29,14 @@ class Surroundings:
     :ivar absent: the disks of this machine that were not found.
     :ivar mount_points: those that /etc/fstab or an earlier start name.
     :ivar named_mounts: the named folders that are mount points now.
+    :ivar roots: that earlier starts have served, by mount point.
     """
 
     used: Mapping[str, FileSystem]
     absent: Collection[KnownDisk] = ()
     mount_points: Collection[str] = ()
     named_mounts: Collection[str] = ()
+    roots: Mapping[str, str] = field(factory=dict)
 
 
 def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False) -> str:
@@ -46,6 +51,8 @@ def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, 
         return ""
     if _is_unmounted(path, found, around):
         return UNMOUNTED
+    if _is_unmounted_on_host(found, around):
+        return UNMOUNTED_ON_HOST
     for other, used in around.used.items():
         if used.device == found.device:
             return f"is on the same disk as {other}, so both count as one and it stays unused"
@@ -64,7 +71,20 @@ def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
     if found.mount == parent != "/":
         return False
     a_mounted_disk_is_absent = any(disk.mount in (disk.path, os.path.dirname(disk.path)) for disk in around.absent)
-    return a_mounted_disk_is_absent or parent in ("/mnt", "/media")
+    return a_mounted_disk_is_absent or parent in MOUNT_FOLDERS
+
+
+def _is_unmounted_on_host(found: FileSystem, around: Surroundings) -> bool:
+    """In a container every volume is a mount point, so only its root tells.
+
+    The host's /srv/a/dfs has the root /dfs while a disk is mounted at /srv/a, and the root /srv/a/dfs otherwise.
+    """
+    noted = [disk.root for disk in around.absent if disk.mount == found.mount]
+    former = set(filter(None, (*noted, around.roots.get(found.mount))))
+    if found.mount == "/" or found.root in former:
+        return False
+    has_grown = found.root != "/" and any(found.root.endswith(root.rstrip("/")) for root in former)
+    return has_grown or os.path.dirname(found.root) in MOUNT_FOLDERS
 
 
 def replaced_by(path: str, absent: Mapping[str, KnownDisk], named: Collection[str]) -> str:

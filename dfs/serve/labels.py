@@ -8,7 +8,7 @@ from types import MappingProxyType
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
 from dfs.runtime.address import Address
-from dfs.serve.admission import MISSING, UNMOUNTED
+from dfs.serve.admission import MISSING, ON_HOST, UNMOUNTED, UNMOUNTED_ON_HOST
 from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
 
@@ -57,4 +57,6 @@ def _text(text: str, most: int = MAX_LABEL) -> str:
 
 def _unused(path: str, complaint: str) -> str:
     """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    if complaint == UNMOUNTED_ON_HOST:
+        return f"{path} {ON_HOST}"
     return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"

@@ -28,7 +28,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network
-from dfs.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
+from dfs.serve.admission import MISSING, UNMOUNTED, UNMOUNTED_ON_HOST, Surroundings, objection, replaced_by
 from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents, look
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
@@ -130,7 +130,7 @@ class Machine:
         self._told: dict[str, str] = {}
         self._damaged: dict[str, tuple[str, ...]] = {}  # what was told of each path
         self._retired: set[str] = set()  # the paths whose latest disk was retired
-        self._mount_points = self._system.mount_points()
+        self._mount_points, self._roots = self._system.mount_points(), self._system.mount_roots()
 
     # ---- what is known
 
@@ -175,7 +175,7 @@ class Machine:
 
     def is_unplugged(self, disk: Disk) -> bool:
         """Whether its disk was retired and has been taken away."""
-        return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED)
+        return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED, UNMOUNTED_ON_HOST)
 
     def is_named(self, path: str) -> bool:
         """Whether the command line has this real path."""
@@ -438,7 +438,8 @@ class Machine:
             self._tell(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
         disk.use(record)
         self._retired.discard(disk.path)
-        self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})
+        known = KnownDisk(seen.path, seen.file_system.mount, root=seen.file_system.root)
+        self.note(disks={**self.notes.disks, record.name: known})
         self.note(members=self.with_local_addresses(self.notes.members))
 
     def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
@@ -522,8 +523,9 @@ class Machine:
     def complaint(self, disk: Disk) -> str:
         """Why a folder is not used or not well, as the end of a sentence that begins with its path; else ""."""
         seen = disk.contents
-        if seen is not None and seen.is_unwritable and disk.record is None and self._objection(seen) == UNMOUNTED:
-            return UNMOUNTED  # an empty mount point belongs to root
+        reason = self._objection(seen) if seen is not None and seen.is_unwritable and disk.record is None else ""
+        if reason in (UNMOUNTED, UNMOUNTED_ON_HOST):
+            return reason  # an empty mount point belongs to root
         if disk.problem or seen is None:
             return disk.problem or "does not answer"
         if seen.record is None and disk.saved is not None:
@@ -547,5 +549,6 @@ class Machine:
             absent=[at for name, at in self.absent().items() if not (is_metadata_disk(name) and at.mount == "/")],
             mount_points=self._mount_points,
             named_mounts=[each.path for each in named if each.file_system.mount == each.path],
+            roots=self._roots,
         )
         return objection(seen.path, seen.inode is not None, seen.file_system, around, self.options.any_folder)

@@ -15,16 +15,19 @@ from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import replace_file
 
-MOUNTS = "mounts.json"
+MOUNTS, ROOTS = "mounts.json", "mount-roots.json"
 MAX_REMEMBERED = 256
 
 
 @frozen
 class FileSystem:
-    """:ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool."""
+    """:ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool.
+    :ivar root: which folder of the file system or subvolume is mounted.  Only a bind mount has another one than "/".
+    """
 
     mount: str
     device: str
+    root: str = "/"
 
 
 def file_system_of(path: str) -> FileSystem:
@@ -38,11 +41,13 @@ def find(mountinfo: str, path: str, system: str = "/sys") -> FileSystem:
     found = FileSystem("/", "")
     for line in mountinfo.splitlines():
         head, _, tail = line.partition(" - ")
-        _, _, number, _, mount, *_ = head.split(" ")
+        _, _, number, root, mount, *_ = head.split(" ")
         kind, source, *_ = tail.split(" ")
         mount = _unescaped(mount)
         if is_within(path, mount) and (mount != "/" or found.mount == "/"):
-            found = FileSystem(mount, _device(number, kind, _unescaped(source), system))
+            if subvolume := re.search(r",subvol=(/[^,]+)", tail):
+                root = root.removeprefix(subvolume[1]) or "/"
+            found = FileSystem(mount, _device(number, kind, _unescaped(source), system), _unescaped(root))
     return found
 
 

@@ -47,11 +47,13 @@ class KnownDisk:
 
     :ivar mount: the mount point of its file system at that time.
     :ivar is_replaced: a new disk took its place, so the cluster may forget it.
+    :ivar root: see FileSystem; "" if it is not known.
     """
 
     path: str
     mount: str
     is_replaced: bool = False
+    root: str = ""
 
 
 @frozen

@@ -65,6 +65,9 @@ class ISystem(Protocol):
     def mount_points(self) -> set[str]:
         """The folders at which a file system is known to belong."""
 
+    def mount_roots(self) -> dict[str, str]:
+        """The FileSystem's ``root`` that earlier starts have served at each mount point."""
+
     def served_epoch(self, cluster: str) -> int:
         """The latest that :meth:`remember_epoch` was told, or 0.  It is kept on none of the disks, and may be lost."""
 
@@ -125,6 +128,9 @@ class RealSystem:
 
     def mount_points(self) -> set[str]:
         return mounts.listed_in_fstab() | set(mounts.remembered().values())
+
+    def mount_roots(self) -> dict[str, str]:
+        return mounts.remembered(mounts.ROOTS)
 
     def served_epoch(self, cluster: str) -> int:
         epoch = mounts.remembered(EPOCHS).get(cluster, "")

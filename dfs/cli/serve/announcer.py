@@ -88,10 +88,13 @@ class Announcer:
         """Whoever runs `dfs serve` is logged in, at the members' present addresses."""
         machine = self._machine
         login, paths = machine.login, {known.path: known.mount for known in machine.notes.disks.values()}
-        if (login, paths) != self._saved:
-            self._saved = login, paths
+        systems = [disk.contents.file_system for disk in machine.disks if disk.contents and disk.is_present]
+        roots = {each.mount: each.root for each in systems}
+        if (login, paths, roots) != self._saved:
+            self._saved = login, paths, roots
             self._is_default = await self._runtime.threads.run(log_in, login)
             await self._runtime.threads.run(mounts.remember, paths)
+            await self._runtime.threads.run(mounts.remember, roots, mounts.ROOTS)
 
     async def _counted_health(self, steward: Steward) -> Health | None:
         """None while a start still waits for the leader to count, so that it can tell what the files survive."""

@@ -43,6 +43,26 @@ class AdmissionTests(SynchronousTestCase):
             self.assertIn("should be mounted", objection(path, True, ROOT, around), (path, around))
             self.assertEqual(objection(path, True, ROOT, around, any_folder=True), "")
 
+    def test_volumes_of_a_container(self):
+        """The host's empty mount point is refused.  A new disk, subvolume or volume is taken."""
+        for former, root, options, is_refused in (
+            ("/", "/srv/a", "rw", True),
+            ("/dfs", "/srv/a/dfs", "rw", True),
+            ("", "/mnt/a", "rw", True),
+            ("", "/@/mnt/a", "rw,subvol=/@", True),
+            ("/", "/", "rw", False),
+            ("/dfs", "/dfs", "rw", False),
+            ("/", "/@data", "rw,subvol=/@data", False),
+            ("/volumes/pvc-1", "/volumes/pvc-2", "rw", False),
+            ("/volumes/pvc-1", "/", "rw", False),
+            ("", "/home/anna/data", "rw", False),
+        ):
+            found = find(f"21 20 0:902 {root} /data rw - btrfs x {options}", "/data")
+            noted = Surroundings({}, [KnownDisk("/data", "/data", root=former)])
+            for around in (noted, Surroundings({}, roots={"/data": former})):
+                self.assertEqual(bool(objection("/data", True, found, around)), is_refused, (former, root))
+                self.assertEqual(objection("/data", True, found, around, any_folder=True), "")
+
     def test_missing_folder(self):
         """The folder of a known disk is never made again."""
         around = Surroundings({}, [KnownDisk("/var/a", "/")])

@@ -94,6 +94,9 @@ class SimulatedSystem:
     def mount_points(self) -> set[str]:
         return set()
 
+    def mount_roots(self) -> dict[str, str]:
+        return {}
+
     def served_epoch(self, cluster: str) -> int:
         return self.epochs.get(cluster, 0)
 
