@@ -51,24 +51,17 @@ class FirstKey:
     async def provide(self, admin: Login, runtime: Runtime, complain: Callable[[str], None]) -> bool:
         """Give the keys to admin, and create the buckets.  Returns False if it should be tried again."""
         try:
-            if self:
+            if self.keys is not None:
+                await _provide_keys(admin, runtime, *self.keys)
+            if self.buckets or self.new_buckets:
                 async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
-                    await self._apply(client, runtime.wall_time())
+                    await self._provide_buckets(client)
         except DFSError as error:
             complain(f"cannot apply {', '.join(self.variables)}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
 
-    async def _apply(self, client: Client, wall_time: float) -> None:
-        if self.keys is not None:
-            day = f"{datetime.fromtimestamp(wall_time, UTC):%Y%m%d}"
-            for tries_left in (2, 1, 0):  # machines that start together may each revoke the key, and each add it
-                try:
-                    await _provide_keys(client, *self.keys, day)
-                    break
-                except DFSError as error:
-                    if not tries_left or isinstance(error, Unavailable):
-                        raise
+    async def _provide_buckets(self, client: Client) -> None:
         for name, is_public in self.buckets.items():
             with suppress(FileExists):
                 await client.folders.make(name)
@@ -85,7 +78,20 @@ class FirstKey:
                 await client.users.set_public(f"{name}/", rights)
 
 
-async def _provide_keys(client: Client, access_key: str, secret: str, day: str) -> None:
+async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret: str) -> None:
+    """Machines that start together may each revoke the key, and each add it.  Each try needs a new client, because a
+    client remembers the signing key of the former secret."""
+    day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
+    for tries_left in (2, 1, 0):
+        try:
+            async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
+                return await _set_keys(client, access_key, secret, day)
+        except DFSError as error:
+            if not tries_left or isinstance(error, Unavailable):
+                raise
+
+
+async def _set_keys(client: Client, access_key: str, secret: str, day: str) -> None:
     """A changed secret replaces the former one."""
     for account in await client.users.list():
         for key in account.keys:

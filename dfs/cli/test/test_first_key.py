@@ -1,12 +1,39 @@
 """The first S3 key, as the environment gives it."""
 
+from datetime import UTC, datetime
 from pathlib import Path
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import minio_environment as minio
 from dfs.cli.errors import UsageError
 from dfs.cli.first_key import from_environment
+from dfs.client.api import connect
+from dfs.client.concurrency import gather
+from dfs.protocol.security.logins import signing_key
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+
+class PodTests(SynchronousTestCase):
+    def test_at_the_same_time(self):
+        """Machines that all add the key, and later all change its secret, succeed without a complaint."""
+        world = World(1)
+        cluster, runtime = SimulatedCluster(world, ClusterSettings()), world.host("pods").runtime
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        admin = evolve(cluster.login, meta=tuple(cluster.peers.values()))
+
+        async def start(secret):
+            first = from_environment({"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": secret, "DFS_BUCKETS": "media"})
+            await gather(runtime.reactor, [first.provide(admin, runtime, self.fail) for _ in range(5)])
+            async with connect(admin.meta, runtime=runtime, login=admin) as client:
+                return await client.users.signing_key("first-key", day, "")
+
+        day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
+        for secret in ("first secret", "second secret"):
+            self.assertEqual(cluster.run(start(secret)), signing_key(secret, day, "", "s3"))
 
 
 class SecretFileTests(SynchronousTestCase):
