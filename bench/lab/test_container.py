@@ -1,7 +1,7 @@
 """The Dockerfile, built by podman on a stand-in for its base: the system of `make setup-system`, with Debian's Python.
 
 `buildah run` runs the image's commands in a chroot, which needs no control groups.  The test mounts what an
-engine would.  It is one test, because the build takes most of the time.  Its layers stay in .build/containers.
+engine would.  It is one test, because the build takes most of the time.  The base stays in .build/containers.
 """
 
 from __future__ import annotations
@@ -51,6 +51,7 @@ class ImageTests(ServeCase):
         build = ["podman", *STORE, "build", "--isolation=chroot", "--format=docker", "--pull=never"]
         self.must(*build, "--tag=dfs-base", f"--file={self.folder}/Base", str(SYSTEM))
         authorities = f"--volume={ssl.get_default_verify_paths().cafile}:/run/authorities.pem:ro"
+        build.append("--layers=false")  # storing each step costs more than a later run would save
         self.must(*build, "--tag=dfs", "--build-arg=BASE=localhost/dfs-base", authorities, str(ROOT))
         self.image = json.loads(self.must("buildah", *STORE, "inspect", "--type=image", "dfs"))["Docker"]["config"]
         self.container = self.must("buildah", *STORE, "from", "--pull-never", "dfs")
