@@ -55,7 +55,7 @@ class AdmissionTests(SynchronousTestCase):
             ("/", "/@data", "rw,subvol=/@data", False),
             ("/volumes/pvc-1", "/volumes/pvc-2", "rw", False),
             ("/volumes/pvc-1", "/", "rw", False),
-            ("", "/home/anna/data", "rw", False),
+            ("", "/srv/plain", "rw", False),
         ):
             found = find(f"21 20 0:902 {root} /data rw - btrfs x {options}", "/data")
             noted = Surroundings({}, [KnownDisk("/data", "/data", root=former)])
