@@ -59,7 +59,11 @@ def _menu(prog: str, text: str, commands: str, default: object) -> Parser:
     return parser
 
 
-def _choose(prog: str, name: str, commands: Iterable[Row | Action]) -> Row | Action:
+def _needs_action(prog: str, actions: Iterable[Row | Action], message: str) -> UsageError:
+    return UsageError(message, f"begin with one of: {', '.join(each.name for each in actions)}; see {prog} --help")
+
+
+def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Action:
     """The command of this name.  Raises UsageError with the one that was probably meant."""
     known = {word: command for command in commands for word in (command.name, command.short) if word}
     if name in known:
@@ -74,6 +78,8 @@ def _choose(prog: str, name: str, commands: Iterable[Row | Action]) -> Row | Act
         there = [f"`{prog} {'up' if name == 'start' else 'down'}`"]
     elif prog != "dfs" and name in ("ls", "ps"):
         there = [f"`{prog} {'list' if 'list' in known else 'status'}`"]
+    elif prog != "dfs" and not there:
+        raise _needs_action(prog, commands, f"there is no command `{prog} {name}`")
     hint = f"did you mean {there[0]}? " if there else ""
     raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help lists them")
 
@@ -115,7 +121,7 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         _menu(prog, entry.text, overview(command), argparse.SUPPRESS).parse_args(words[1:], options)
         words = options.__dict__.pop("words") or []
         if not words:
-            raise UsageError(f"`{prog}` needs an action", f"{prog} --help lists them")
+            raise _needs_action(prog, command, f"`{prog}` needs an action")
         entry = _choose(prog, words[0], command)
         options.action, prog = entry.name, f"{prog} {entry.name}"
     if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
@@ -129,5 +135,6 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         try:
             command.check(options)
         except UsageError as error:
-            raise UsageError(str(error), "; ".join(filter(None, (error.hint, f"see {prog} --help")))) from None
+            hint = "" if error.hint == UsageError("").hint else error.hint  # the default names the general help
+            raise UsageError(str(error), "; ".join(filter(None, (hint, f"see {prog} --help")))) from None
     return options

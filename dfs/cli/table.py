@@ -140,6 +140,12 @@ OTHER_COMMANDS = {
     "disks": "`dfs status`",
     "health": "`dfs status`",
     "info": "`dfs status`",
+    "mb": "`dfs mkdir BUCKET`",
+    "rb": "`dfs rmdir BUCKET`",
+    "anonymous": "`dfs public`",
+    "ilm": "`dfs expire`",
+    "heal": "`dfs status`, which shows the healing, or `dfs fsck`",
+    "upgrade": "`pip install --upgrade` of the new release, and a restart of `dfs serve`",
     "balancer": "`dfs rebalance`",
 }
 """Commands of other tools, and what to type here."""
@@ -155,6 +161,7 @@ ENDINGS = {
     "sso": "`dfs sso remove NAME`",
     "user": "`dfs user disable NAME` or `dfs user policy NAME --off`",
     "login": "`dfs logout`",
+    "trash": "`dfs trash empty`, or DFS_TRASH=0 in the settings of the servers",
 }
 """What to type for an --off that this command, or this action of it, does not take."""
 

@@ -212,7 +212,8 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
         lines += ["", *problem_lines(problem, cluster)]
     if health.layout.disks:
         lines += ["", _disk_table(health.layout)]
-    lines += ["", f"files   {health.files}, {format_size(health.bytes)}"]
+    markers = "; created buckets and folders count too" if health.files else ""
+    lines += ["", f"files   {health.files}, {format_size(health.bytes)}{markers}"]
     if room := stored(health, document):
         lines += _labelled("stored", [room])
     lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]

@@ -9,7 +9,7 @@ from dfs.cli.table import ENDINGS, ROWS, load
 from dfs.cli.test.test_history import HistoryCase
 
 WITHOUT_SETTINGS = """serve console status import invite retire upload download list cat copy rename delete sync mount
-append head tail stat compose watch undo trash diff versions mkdir rmdir tree du disk-key logout top fsck explain events
+append head tail stat compose watch undo diff versions mkdir rmdir tree du disk-key logout top fsck explain events
 whatif metrics bench completion cluster init meta key store rebuild sim"""
 
 SAME = {
@@ -70,7 +70,8 @@ class FlagTests(SynchronousTestCase):
     def test_contradictions(self):
         """--off beside a value, or without its subject, is refused."""
         for line in REFUSED:
-            self.assertRaises(UsageError, parse, line.split())
+            error = self.assertRaises(UsageError, parse, line.split())
+            self.assertEqual(error.hint.count("--help"), 1, line)
 
 
 class SettingTests(HistoryCase):

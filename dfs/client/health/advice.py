@@ -98,10 +98,11 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     if layout.starter is Starter.SERVE:
         there = f"at {disk.path}" if disk.path else "in its place"
         mount = f"its cable and mount it again, or mount an empty disk {there}."
-        how = "Neither needs a restart. If `dfs serve` may not write the empty disk, `dfs status` prints the `chown`."
+        how = "Neither needs a restart."
         if complaint and complaint != sentence_of(nothing_mounted(disk.path)):
             return Advice(complaint, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
-        return Advice(f"Check {mount}", joined(how, keep, which, complaint, cause))
+        owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
+        return Advice(f"Check {mount}", joined(how, owner, keep, which, complaint, cause))
     if disk.condition is DiskState.SOUND:
         return _start_chunk_servers([disk], layout)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)

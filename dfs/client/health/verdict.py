@@ -134,7 +134,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         promise = f"New files will survive {further(survives.total, layout)}."
         if not survives.total.disks:
             promise = "New files would not survive a lost disk."
-        headline = "Only empty files are stored." if facts.files else "Nothing is stored yet."
+        headline = "Only folders or empty files are stored." if facts.files else "Nothing is stored yet."
         return headline, joined(promise, limits(survives, layout))
     if len(layout.drives) == 1:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
@@ -166,10 +166,10 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     healing, layout, census = facts.healing, facts.layout, facts.census
     if healing is None:
         return []
+    if any(problem.kind in NEWS for problem in health.problems):  # its own advice says whether waiting is enough
+        return []
     if healing.chunks:
         return [advice.WAIT] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
-    if any(problem.kind in NEWS for problem in health.problems):
-        return []
     if silent := layout.in_state(NodeState.SUSPECT):
         if awaited(facts):
             return [Advice(f"Bring back {layout.phrase(silent)}.", advice.COUNTS_AGAIN)]

@@ -521,6 +521,12 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
+    def test_no_waiting_for_a_failed_disk(self):
+        """The owner who is told to replace a disk is not also told to wait."""
+        health = judge(served("failed", chunks=5))
+        self.assertIn("mount an empty disk", health.problems[0].sentence)
+        self.assertEqual(health.advice, ())
+
     def test_cure_comes_first(self):
         """A disk that is mounted but not used is not sent to be replaced before its owner hears what it lacks."""
         lacking = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 has no usable key: copy it there"),)

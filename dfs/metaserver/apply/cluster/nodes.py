@@ -82,7 +82,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     if record is None:
         raise Forbidden(
             f"the folder of {quoted(command.name)} belongs to a node that was removed",
-            hint="stop it; to use the machine again, start it with an empty folder",
+            hint="to use the disk again, give `dfs serve` or the chunk server an empty folder on it",
         )
     if record.name != command.name:
         raise Forbidden(
