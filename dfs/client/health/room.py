@@ -29,12 +29,18 @@ def room(facts: Facts) -> Room:
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
     scheme, written = (_on(facts.scheme, disks) for disks in (expected, len(working)))
     has_room = written.parity >= scheme.parity and can_upload(facts) is not False
-    roomy = [disk for disk in working if not disk.is_nearly_full]
-    is_nearly_full = len(roomy) < len(working) and (len(roomy) < written.pieces or not fitting(written, roomy))
+    roomy, troubled = [disk for disk in working if not disk.is_nearly_full], _troubled(facts)
+    is_any_short = any(disk.is_nearly_full and (disk.free or disk.name not in troubled) for disk in working)
+    is_nearly_full = is_any_short and (len(roomy) < written.pieces or not fitting(written, roomy))
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_room else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
     return Room(scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum)
+
+
+def _troubled(facts: Facts) -> set[str]:
+    """The disks with an alarm.  One that cannot measure its free space reports none, although it is not full."""
+    return {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
 
 
 def _on(scheme: Scheme, disks: int) -> Scheme:
@@ -84,7 +90,7 @@ def can_upload(facts: Facts) -> bool | None:
         return None if facts.leader or facts.followed else False
     if has_too_few_disks(facts) or is_full(facts):
         return False
-    troubled = {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
+    troubled = _troubled(facts)
     takers = sum(disk.is_working and disk.free > 0 and disk.name not in troubled for disk in facts.layout.disks)
     return takers >= facts.write_quorum or None
 

@@ -527,6 +527,14 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("mount an empty disk", health.problems[0].sentence)
         self.assertEqual(health.advice, ())
 
+    def test_vanished_disk_is_not_full(self):
+        """A disk whose free space cannot be measured reports none.  Its alarm is the problem, not a lack of space."""
+        given = served(hosts="aaa")
+        first, *others = given.layout.disks
+        given = evolve(given, layout=evolve(given.layout, disks=(evolve(first, free=0, is_nearly_full=True), *others)))
+        self.assertEqual(identities(given), [("full", "")])
+        self.assertEqual(identities(evolve(given, alarms=alarms(("disk", first.name)))), [("disk", first.name)])
+
     def test_cure_comes_first(self):
         """A disk that is mounted but not used is not sent to be replaced before its owner hears what it lacks."""
         lacking = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 has no usable key: copy it there"),)
