@@ -22,6 +22,8 @@ def piece_crc(data: memoryview, crc: int = 0) -> int:
 
 def piece_crcs(data: memoryview) -> tuple[int, ...]:
     """The CRC-32C of each piece."""
+    if 0 < len(data) <= PIECE:  # every small file
+        return (crc32c(data, 0, _KEEP_LOCK),)
     return tuple([crc32c(data[at : at + PIECE], 0, _KEEP_LOCK) for at in range(0, len(data), PIECE)])
 
 
