@@ -147,6 +147,7 @@ class IConnection(Interface):
     streaming = Attribute("True while a stream runs in either direction.")
     is_local = Attribute("True where the peer is on this machine.")
     unsent = Attribute("Bytes written and not yet taken by the kernel, an int.")
+    last_received = Attribute("The clock's seconds when bytes last came.")
 
     def call(request: object, timeout: float) -> Deferred[object]:
         """Ask and get the answer, a class of dfs.protocol.messages.  Fails with DFSError (DeadlinePassed after

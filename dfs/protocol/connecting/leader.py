@@ -21,6 +21,7 @@ from twisted.python.failure import Failure
 from dfs.protocol.connecting.control_pool import ControlConnections
 from dfs.protocol.connecting.paths import NEAR
 from dfs.protocol.connecting.probes import large_messages_lost
+from dfs.protocol.connecting.successor import SuccessorSearch
 from dfs.protocol.errors import (
     Advice,
     BadRequest,
@@ -234,6 +235,7 @@ class LeaderCaller:
         self._addresses = tuple(addresses)
         self._route = Route(addresses, int(runtime.random.random() * max(1, len(addresses))))
         self._connections = ControlConnections(runtime, identity, service)
+        self._search = SuccessorSearch(runtime.reactor, lambda: self.known, self.call_member)
         self._running: dict[Deferred[object], None] = {}  # a dict for its order: a set's differs from run to run
         self._waiting: dict[Attempts, float] = {}  # when the calls that run began
         self._stopped = False
@@ -333,6 +335,7 @@ class LeaderCaller:
             self._learning.cancel()
         for running in list(self._running):
             running.cancel()
+        self._search.stop()
         return self._connections.stop()
 
     async def _try(self, attempts: Attempts, request: object, timeout: float, patience: float, anyone: bool) -> object:
@@ -354,7 +357,10 @@ class LeaderCaller:
                     info = connection.tcp_info()
                     self.is_far = info is not None and info.min_rtt / 1e6 > NEAR
                 try:
-                    answer = await connection.call(request, each)
+                    if anyone:
+                        answer = await connection.call(request, each)
+                    else:
+                        answer = await self._search.call(connection, address, request, each)
                 except DFSError as error:
                     self._connections.failed(connection, address, error)
                     at_once = attempts.failed(address, error, is_cut_short=each < timeout)

@@ -2,7 +2,7 @@
 
 Bytes that our kernel took are not bytes received, and a server that answers late may only be busy.  So a path is judged
 by what the peer's kernel acknowledges (dfs.runtime.tcp).  A path within this machine is not judged.  Nor is
-any where the system does not tell: there the timeouts of streams are all that holds.
+any where the system does not tell: there only timeouts and dfs.protocol.connecting.hangs apply.
 
 - **Far**: its shortest round trip is much longer than another path's.
 - **Slow**: it carries less than SLOW bytes/s over all its connections, and another path carries RATIO times as much.
@@ -139,6 +139,11 @@ class Paths:
             self.probes.start(address)
         return path.is_silent
 
+    def silence(self, address: str) -> float:
+        """The seconds for which it may be silent."""
+        path = self._get(address)
+        return path.silence if self._clock.seconds() - path.cut_at <= MEMORY else SILENCE
+
     def is_slow(self, address: str, others: Iterable[str]) -> bool:
         """Whether the path to ``address`` is far slower than one of ``others``.  If so, :meth:`bad` lists it."""
         path = self._get(address)
@@ -176,8 +181,15 @@ class Paths:
         path.round_trip = min(path.round_trip, measured)
 
     def unanswered(self, address: str) -> None:
-        """A try to connect has timed out."""
+        """A try to connect has timed out, or the server hangs."""
         self._get(address).is_silent = True
+
+    def resumed(self, address: str, was_dropout: bool) -> None:
+        """A server that hung answers again."""
+        path = self._get(address)
+        path.is_silent = False
+        if was_dropout:
+            path.silence, path.cut_at = 2 * self.silence(address), self._clock.seconds()
 
     def watch(self, address: str, connection: IConnection) -> None:
         """The connection is in use from now on."""
@@ -231,8 +243,7 @@ class Paths:
         return sent + received > CHATTER
 
     def _check_silence(self, address: str, path: _Path) -> None:
-        if path.used - path.cut_at > MEMORY:
-            path.silence = SILENCE
+        path.silence = self.silence(address)
         for connection, sample in path.samples.items():
             if sample.info.is_waiting:
                 sample.owed += 1

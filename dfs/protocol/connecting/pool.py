@@ -11,10 +11,12 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList, fail,
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.dial import connect, no_time
+from dfs.protocol.connecting.hangs import HangDetector
 from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.values import Purpose
+from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 
 _Key = tuple[str, str]
@@ -27,6 +29,7 @@ class _Place:
     count: int = 0  # open or being opened
     idle: list[IConnection] = Factory(list)
     waiting: deque[Deferred[IConnection]] = Factory(deque)
+    dials: dict[Deferred[IConnection], DFSError | None] = Factory(dict)  # each with the reason why it is being cut
 
 
 @define(eq=False)
@@ -59,6 +62,7 @@ class BulkPool:
         self._early: dict[_Key, _Early] = {}
         self._stopped = False
         self.paths = Paths(runtime.reactor, self._dial, self._cut)
+        self._hangs = HangDetector(runtime.reactor, self.paths, self._awaited, self._dial, self._can_dial, self._leave)
 
     def acquire(self, address: str, expect: str = "") -> Deferred[IConnection]:
         """An idle connection, or a new one; the caller has it alone until ``release``.  Fails as
@@ -94,6 +98,7 @@ class BulkPool:
         if self._stopped:
             return fail(Disconnected("the pool of connections was stopped"))
         self.paths.wanted(*key)
+        self._hangs.watch()
         early = self._early.get(key)
         if early is not None and early.taker is None:
             early.taker = Deferred()
@@ -138,8 +143,12 @@ class BulkPool:
         place.count += 1
         address, expect = key
         began = self._runtime.reactor.seconds()
+        dial = self._dial(address, expect)
+        place.dials[dial] = None
 
         def opened(connection: IConnection) -> IConnection:
+            del place.dials[dial]
+            self._hangs.greeted(key)
             self.paths.connected(address, connection, self._runtime.reactor.seconds() - began)
             self._keys[connection] = key
             self._watching[connection] = connection.when_closed().addCallback(lambda reason: self._ended(connection))
@@ -149,12 +158,14 @@ class BulkPool:
             return connection
 
         def failed(failure: Failure) -> Failure:
+            if (reason := place.dials.pop(dial)) is not None:
+                failure = Failure(reason)
             if failure.check(DeadlinePassed):
                 self.paths.unanswered(address)
             self._gone(key, place)
             return failure
 
-        return self._dial(address, expect).addCallbacks(opened, failed)
+        return dial.addCallbacks(opened, failed)
 
     def _dial(self, address: str, expect: str) -> Deferred[IConnection]:
         return self._connect(self.identity, address, expect)
@@ -165,6 +176,32 @@ class BulkPool:
     def _is_stale(self, connection: IConnection) -> bool:
         """Whether a connection must not be reused; see TicketPool."""
         return False
+
+    def _can_dial(self, address: str) -> bool:
+        return not self._runtime.names.is_looking(parse_address(address).host)
+
+    def _awaited(self) -> dict[_Key, list[IConnection]]:
+        """The servers with a connection that is in use or being opened, and all their connections."""
+        found: dict[_Key, list[IConnection]] = {
+            key: [] for key, place in self._places.items() if place.count > len(place.idle)
+        }
+        for connection, key in self._keys.items():
+            if key in found:
+                found[key].append(connection)
+        return found
+
+    def _leave(self, key: _Key, sentence: str) -> None:
+        """Fail all that waits for a server that hangs."""
+        place, error = self._places.get(key, _Place()), DeadlinePassed(sentence, nodes=(key[0],))
+        dials, waiting, place.waiting = list(place.dials), place.waiting, deque()
+        self._cut(key[0], sentence)
+        for waiter in waiting:
+            if not waiter.called:  # the failure of one may cancel another
+                waiter.errback(error)
+        for dial in dials:
+            if dial in place.dials:
+                place.dials[dial] = error
+                dial.cancel()
 
     def _cut(self, address: str, sentence: str) -> None:
         for connection in [each for each, key in self._keys.items() if key[0] == address]:
@@ -208,6 +245,7 @@ class BulkPool:
         """Close all connections, and fail the waiters.  Fires when all are closed."""
         self._stopped = True
         self.paths.stop()
+        self._hangs.stop()
         for early in list(self._early.values()):
             early.ended.cancel()
         for place in list(self._places.values()):

@@ -97,6 +97,9 @@ class TicketPool(BulkPool):
         ticket = self._usable()
         return ticket is None or ticket.claim != connection.peer.claim
 
+    def _can_dial(self, address: str) -> bool:
+        return not self._wanting and super()._can_dial(address)
+
     def _dial(self, address: str, expect: str) -> Deferred[IConnection]:
         return Deferred.fromCoroutine(self._dial_with_ticket(address, expect))
 

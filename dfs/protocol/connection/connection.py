@@ -296,6 +296,10 @@ class Connection(Protocol):
     def unsent(self) -> int:
         return self._port.unsent
 
+    @property
+    def last_received(self) -> float:
+        return self._port.last_received
+
     def call(self, request: object, timeout: float) -> Deferred[object]:
         if self._port.closing:
             return fail(self._gone())

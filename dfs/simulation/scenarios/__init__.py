@@ -13,6 +13,7 @@
     full_disks.py    disks that members share with chunk servers fill up (S21)
     obstacles.py     slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
     networks.py      links that are slow, far, silent, or lose large packets (S22, S23)
+    hangs.py         machines whose processes hang, at the times of production (S22)
     consensus.py     metadata and consensus (S24 to S31, S34, S35)
     metadata.py      lost answers, large files, states that differ (S26 to S38)
     membership.py    members of the metadata cluster come and go (S24 to S32, R56, R57)
@@ -51,6 +52,7 @@ from dfs.simulation.scenarios import (
     failing_disks,
     fast_hashes,
     full_disks,
+    hangs,
     history,
     keys,
     last_disk,
@@ -82,6 +84,7 @@ ALL: tuple[Scenario, ...] = (
     *full_disks.SCENARIOS,
     *obstacles.SCENARIOS,
     *networks.SCENARIOS,
+    *hangs.SCENARIOS,
     *consensus.SCENARIOS,
     *metadata.SCENARIOS,
     *damaged_tables.SCENARIOS,

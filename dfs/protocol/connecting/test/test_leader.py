@@ -113,6 +113,26 @@ class FindingTests(CallerCase):
             self.assertEqual(self.world.run_until(call), Lease(1))
         self.assertLess(self.world.clock.now - began, 1.0)
 
+    def test_hanging_leader(self) -> None:
+        """A call leaves a leader that hangs as soon as another member leads."""
+        self.call()
+        self.nodes[0].pause(60)
+        call = self.caller.call(ASK)
+        self.world.run(1.2)
+        self.services[1].answer = lambda request: Lease(1) if request == ASK else members_of("meta-2", self.addresses)
+        self.world.run(0.6)
+        self.assertEqual(self.successResultOf(call), Lease(1))
+
+    def test_slow_leader(self) -> None:
+        """A leader that is only slow is asked once, also if it is known under two addresses."""
+        leader, slow = self.nodes[0], Deferred[Lease]()
+        self.world.network.forwarded["10.9.9.9", PORT] = leader.ip, PORT
+        self.services[0].answer = lambda request: slow if request == ASK else members_of("meta-1", self.addresses)
+        self.caller = LeaderCaller(self.me.runtime, CLIENT, [*self.addresses, f"10.9.9.9:{PORT}"])
+        leader.reactor.callLater(4.5, slow.callback, Lease(0))
+        self.assertEqual(self.call(), Lease(0))
+        self.assertEqual(self.services[0].events.count(("request", "RenewLease")), 1)
+
     def test_machines_that_are_gone(self) -> None:
         """A machine without power answers nothing: it costs a moment, not a time-out, though every new client meets
         it.  (Seeds 815 and 851 of the simulator found it.)"""
