@@ -754,7 +754,9 @@ def connect(
 
 def find_meta(meta: str | Iterable[str] | None, login: Login | str | None = None) -> list[str]:
     """The addresses that :func:`connect` takes for its first argument, at least one.  Blocks; raises as it does."""
-    folder = os.path.abspath(DEFAULT_FOLDER)
+    folder = DEFAULT_FOLDER
+    with suppress(FileNotFoundError):  # the current folder was removed, or its disk was replaced
+        folder = os.path.abspath(folder)
     if meta is None:
         meta = (
             os.environ.get(META.name)

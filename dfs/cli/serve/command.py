@@ -339,6 +339,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
     replication = settings.chosen(REPLICATION)
     announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)
+    os.chdir("/")  # the current folder may lie on a disk that is replaced later
     try:
         return await service.run(stop_signals(), not is_there, options.recover, announcer, peers)
     except LauncherGone:

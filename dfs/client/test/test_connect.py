@@ -50,6 +50,12 @@ class ConnectTests(SynchronousTestCase):
         self.assertEqual(find_meta(None), ["host:1", "other:2"])
         self.assertEqual(find_meta(["third:3"]), ["third:3"])
 
+    def test_current_folder_is_gone(self) -> None:
+        """A program that has run for long still connects after its folder was removed."""
+        os.rmdir(os.getcwd())
+        self.assertEqual(find_meta("host:1"), ["host:1"])
+        self.assertRaises(BadRequest, find_meta, None)
+
     def test_nothing_in_an_argument(self) -> None:
         """An argument without an address is a mistake, not a wish for another cluster."""
         self.write_cluster(CLUSTER)

@@ -82,7 +82,10 @@ class StoryTests(TrafficCase):
         traffic = self.traffic(1)
         self.assertEqual(served.stop(), 0, served.errors)
 
-        served = self.serve(1, [one, two, three, four])
+        os.mkdir(two)
+        words = ["--address", self.address(1), "--name", "m1", "--any-folder", one, two, three, four]
+        served = self.serving(self.start(words, ["env", "-C", two]))  # typed in a folder of the disk that dies
+        self.assertEqual({os.readlink(f"/proc/{pid}/cwd") for pid in served.family()}, {"/"})
         self.assertEqual(self.seats(), ["m1-1", "m1-2", "m1-3"])
         for name in list(traffic.stored):
             self.until(lambda name=name: self.live_copies(f"traffic/{name}") == [3], "three copies")
