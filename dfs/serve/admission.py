@@ -15,6 +15,7 @@ from dfs.serve.mounts import FileSystem, is_within
 from dfs.serve.record import KnownDisk
 
 MISSING = "is missing: mount its disk there, or a new one"
+NO_FOLDER = "is missing, although a disk is mounted above it: if that is a new disk, create the folder with `mkdir`"
 UNMOUNTED = "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
 ON_HOST = "is an empty folder of the host where a disk should be mounted: mount it, and restart the container"
 UNMOUNTED_ON_HOST = f"{ON_HOST} (--any-folder uses the folder as it is)"
@@ -45,8 +46,8 @@ def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, 
     :param path: a real path.
     :param any_folder: the user said that each folder is a disk, whatever it lies on.
     """
-    if not exists and any(disk.path == path for disk in around.absent):
-        return MISSING
+    if not exists and (mounts := {disk.mount for disk in around.absent if disk.path == path}):
+        return NO_FOLDER if found.mount in mounts - {"/"} and not any_folder else MISSING
     if any_folder:
         return ""
     if _is_unmounted(path, found, around):

@@ -28,7 +28,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network
-from dfs.serve.admission import MISSING, UNMOUNTED, UNMOUNTED_ON_HOST, Surroundings, objection, replaced_by
+from dfs.serve.admission import MISSING, NO_FOLDER, UNMOUNTED, UNMOUNTED_ON_HOST, Surroundings, objection, replaced_by
 from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents, look
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
@@ -175,7 +175,7 @@ class Machine:
 
     def is_unplugged(self, disk: Disk) -> bool:
         """Whether its disk was retired and has been taken away."""
-        return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED, UNMOUNTED_ON_HOST)
+        return disk.path in self._retired and self.complaint(disk) in (MISSING, NO_FOLDER, UNMOUNTED, UNMOUNTED_ON_HOST)
 
     def is_named(self, path: str) -> bool:
         """Whether the command line has this real path."""

@@ -43,6 +43,13 @@ class AdmissionTests(SynchronousTestCase):
             self.assertIn("should be mounted", objection(path, True, ROOT, around), (path, around))
             self.assertEqual(objection(path, True, ROOT, around, any_folder=True), "")
 
+    def test_folder_inside_a_replaced_disk(self):
+        """The owner is asked for a disk only while none is mounted."""
+        around = Surroundings({}, [KnownDisk("/srv/a/dfs", "/srv/a")])
+        self.assertIn("mount its disk", objection("/srv/a/dfs", False, ROOT, around))
+        self.assertIn("mkdir", objection("/srv/a/dfs", False, own("/srv/a"), around))
+        self.assertEqual(objection("/srv/a/dfs", True, own("/srv/a"), around), "")
+
     def test_volumes_of_a_container(self):
         """The host's empty mount point is refused.  A new disk, subvolume or volume is taken."""
         for former, root, options, is_refused in (
