@@ -56,7 +56,8 @@ async def _differences(client: Client, scope: str, before: Moment, after: Moment
     if none and scope and is_folder and not await client.folders.exists(scope):
         if not await client.at(before).folders.exists(scope):
             when = show_time(before.wall_ms)
-            raise FileNotFound(f"there is no {scope[:-1]!r} now, and none is kept from {when}", "check name and time")
+            hint = "check the name, or choose a time before its deletion, which `dfs trash list` shows"
+            raise FileNotFound(f"there is no {scope[:-1]!r} now, and none is kept from {when}", hint)
 
 
 def _file(info: FileInfo | None) -> dict[str, int] | None:
