@@ -143,13 +143,17 @@ class Service:
             await pause(self._runtime.reactor, self._interval())
 
     def _is_ready(self, view: View, is_new: bool) -> bool:
-        """With peers the own members must have caught up, and a new cluster stores nothing before it has spread."""
+        """With peers the own members must have caught up, and those of replaced disks must have their successors.
+        A new cluster stores nothing before it has spread."""
         machine = self._machine
         if machine.has_foreign_peer:  # a load balancer would spread the files over two clusters
             return False
         if machine.options.peers and self._age() < PEERS_TIMEOUT:
             own = {record.member for disk, record in machine.in_use() if not disk.problem}
             if not all(each.alive and each.caught_up for each in view.members.members if each.name in own):
+                return False
+            replaced = {name for name, known in machine.absent().items() if known.is_replaced}
+            if any(disk_of(each.name) in replaced for each in view.members.members):
                 return False
             seated = {machine_of(disk_of(each.name)) for each in view.members.members if each.voter}
             if is_new and not (view.is_settled and len(seated) >= min(VOTERS, len(machine.options.peers))):

@@ -53,6 +53,18 @@ class PeerTests(SynchronousTestCase):
 
         self.assertEqual(self.do(look()), (["pod-0-2", "pod-1-1", "pod-2-1"], {"files/0": b"text"}))
 
+    def test_ready_after_lost_volume(self):
+        """A rolling update stops the next pod once this one is ready, so its lost member must be replaced by then."""
+        first, second, third = self.pods
+        self.start(*self.pods)
+        self.world.run_until(lambda: all(pod.is_announced for pod in self.pods))
+        first.cut_power()
+        first.plug("/mnt/1")
+        first.start()
+        self.world.run_until(lambda: first.is_announced, 110)
+        second.kill()
+        self.assertTrue(self.do(self.owner.store(third, b"text")))
+
     def test_another_secret(self):
         """A single machine makes its cluster, and invites only those who have its secret."""
         first, friend, stranger = self.pods
