@@ -276,6 +276,26 @@ def shown_status(views: list[m.Status], healing: m.Redundancy | None = None) -> 
 class StatusTests(SynchronousTestCase):
     """Views of several nodes as one document."""
 
+    def test_replaced_at_another_address(self) -> None:
+        """A lost disk belongs to the machine that has replaced it, whoever has its former address now."""
+        blank = view("pod-1-1.m1", "leader", 4)
+        for former in ("gone", "b"):
+            hosts = {"pod-0-1": former, "pod-0-2": "a", "pod-1-1": "b"}
+            lost, *others = (
+                evolve(blank.chunk_servers[0], name=name, address=f"{host}:7101", state=NodeState.ALIVE)
+                for name, host in hosts.items()
+            )
+            best = evolve(
+                blank,
+                members=(m.MetaMember("pod-0-1.m1", f"{former}:7001"), m.MetaMember("pod-1-1.m1", "b:7002")),
+                chunk_servers=(evolve(lost, state=NodeState.DEAD), *others),
+                labels=tuple(m.DiskLabel(name, "/mnt/disk1", machine=name[:5]) for name in hosts),
+            )
+            layout = layout_of(best, [best])
+            problems = judge(Facts(layout, leader=best.node)).problems
+            self.assertIn("/mnt/disk1 on pod-0 was replaced", problems[0].summary)
+            self.assertEqual((list(layout.machines), layout.members[0].host), (["a", "b"], "a"))
+
     def test_document(self) -> None:
         """status --json has the promised fields."""
         views = [view("meta-2", "follower", 4, "meta-1", 10), view("meta-1", "leader", 4, "meta-1", 11)]

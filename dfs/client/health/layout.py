@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.health.words import in_order, listed
 from dfs.disk.marks import Fullness
@@ -289,6 +289,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
     versions = disk_versions(best, views)
     disks = tuple(_disk(each, labels.get(each.name), starter, versions.get(each.name, "")) for each in servers)
+    moved = _new_hosts(disks)
+    disks = tuple(evolve(disk, address=_at(moved.get(disk.name), disk.address)) for disk in disks)
     answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
     by_name = {disk.name: disk for disk in disks}
     members = []
@@ -304,11 +306,29 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
         is_encrypted, version = bool(own and own.encrypted), view.version if view else ""
+        address = _at(moved.get(disk_of(each.name)), each.address)
         members.append(
-            Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)
+            Member(each.name, address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)
         )
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
     return Layout(disks, tuple(members), starter, gateway_hosts)
+
+
+def _new_hosts(disks: Sequence[Disk]) -> dict[str, str]:
+    """The hosts at which silent disks were replaced, by their names.  A pod returns with a new address, and another
+    one may get its former address.  ``disks`` are in the order of their names, so a replacement comes later."""
+    later: dict[tuple[str, str], str] = {}
+    found = {}
+    for disk in reversed(disks):
+        if not disk.is_down:
+            later[disk.machine, disk.path] = disk.host
+        elif disk.machine == machine_of(disk.name) and (host := later.get((disk.machine, disk.path))):
+            found[disk.name] = host
+    return found
+
+
+def _at(host: str | None, address: str) -> str:
+    return f"{host}:{address.rpartition(':')[2]}" if host else address
 
 
 def disk_versions(best: Status, views: Sequence[Status]) -> dict[str, str]:
