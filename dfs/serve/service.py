@@ -153,8 +153,8 @@ class Service:
             if not all(each.alive and each.caught_up for each in view.members.members if each.name in own):
                 return False
             replaced = {name for name, known in machine.absent().items() if known.is_replaced}
-            if any(disk_of(each.name) in replaced for each in view.members.members):
-                return False
+            if len(machine.options.peers) > 1 and any(disk_of(each.name) in replaced for each in view.members.members):
+                return False  # a single pod does not wait, because no other one serves meanwhile
             seated = {machine_of(disk_of(each.name)) for each in view.members.members if each.voter}
             if is_new and not (view.is_settled and len(seated) >= min(VOTERS, len(machine.options.peers))):
                 return False
