@@ -134,7 +134,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         promise = f"New files will survive {further(survives.total, layout)}."
         if not survives.total.disks:
             promise = "New files would not survive a lost disk."
-        headline = "Only folders or empty files are stored." if facts.files else "Nothing is stored yet."
+        headline = "So far there are only folders or empty files." if facts.files else "Nothing is stored yet."
         return headline, joined(promise, limits(survives, layout))
     if len(layout.drives) == 1:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
