@@ -56,7 +56,8 @@ class Service:
         self._is_stopping = False
         self._is_announced = False
         self._trouble = self._outcome = ""  # what was last told of each
-        self._worked_at = self._begun = self._settled_at = runtime.reactor.seconds()
+        self._begun = self._settled_at = runtime.reactor.seconds()
+        self._failing_since: float | None = self._begun
 
     async def run(
         self,
@@ -164,7 +165,7 @@ class Service:
         lost, before = self._lost_tables, self._lost_tables.obstacle
         if self._is_stopping or not await lost.tend():
             return
-        self._worked_at = self._settled_at = self._runtime.reactor.seconds()
+        self._failing_since = self._settled_at = self._runtime.reactor.seconds()
         self._steward.wait_for_leader()
         if lost.obstacle and lost.obstacle != before and not self._is_stopping:
             self._trouble = self._no_leader()
@@ -193,10 +194,10 @@ class Service:
         if not sentence:
             if self._trouble:
                 self._tell("the cluster answers again")
-            self._worked_at, self._trouble = now, ""
-        elif is_patient and sentence.startswith(NOT_YET):
-            self._worked_at = now
-        elif now - self._worked_at > STUCK_AFTER and (is_patient or not self._trouble):
+            self._failing_since, self._trouble = None, ""
+        elif self._failing_since is None or (is_patient and sentence.startswith(NOT_YET)):
+            self._failing_since = now  # not since the last success: the whole machine may have been paused
+        elif now - self._failing_since > STUCK_AFTER and (is_patient or not self._trouble):
             self._trouble = sentence
             self._tell(sentence)
 

@@ -1,4 +1,4 @@
-"""How `dfs serve` ends."""
+"""How `dfs serve` ends, and when it tells of trouble."""
 
 from types import SimpleNamespace
 
@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
-from dfs.serve.service import CALM, Service
+from dfs.serve.service import CALM, STUCK_AFTER, Service
 
 
 class EndTests(SynchronousTestCase):
@@ -41,3 +41,15 @@ class EndTests(SynchronousTestCase):
         self.work.errback(CommandFailed("the gateway cannot start"))
         self.clock.advance(CALM)
         self.assertEqual(self.failureResultOf(self.running, CommandFailed).value.message, "the gateway cannot start")
+
+
+class TroubleTests(SynchronousTestCase):
+    def test_pause(self):
+        """The election after a pause of the machine is no reason to advise a recovery, but lasting trouble is."""
+        clock, told = Clock(), []
+        service = Service(SimpleNamespace(), SimpleNamespace(), SimpleNamespace(reactor=clock), 60.0, told.append)
+        service._note_trouble("")
+        for expected in ([], ["no leader"]):
+            clock.advance(STUCK_AFTER + 1)
+            service._note_trouble("no leader")
+            self.assertEqual(told, expected)
