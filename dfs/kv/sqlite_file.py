@@ -47,6 +47,7 @@ _SCHEMA = "CREATE TABLE blocks (id INTEGER PRIMARY KEY, low BLOB UNIQUE, content
 _SELECT = "SELECT id, low, content FROM blocks {} ORDER BY low DESC LIMIT 1"
 _AT, _BELOW, _LAST = map(_SELECT.format, ("WHERE low <= ?", "WHERE low < ?", ""))
 _FAILED_SYNC = sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC
+_UNREADABLE = sqlite3.SQLITE_IOERR_READ, 8458  # SQLITE_IOERR_CORRUPTFS, which an older SQLite does not name
 _NOT_DAMAGE = sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN
 
 
@@ -107,14 +108,15 @@ class SqliteFile:
 
     @contextmanager
     def _translated(self) -> Iterator[None]:
-        """Our statements never change, so an error that is not the system's comes from what the file holds."""
+        """Our statements never change, so an error that is not the system's comes from what the file holds.  A failed
+        read counts as damage too, or every start would fail on the same sector."""
         try:
             yield
         except (sqlite3.Error, UnicodeDecodeError, StoreCorrupt) as error:
             code = getattr(error, "sqlite_errorcode", 0)
             if code in _FAILED_SYNC:
                 raise SyncFailed(self._path, f"sync failed: {error}", EIO) from error
-            if code & 0xFF in _NOT_DAMAGE:
+            if code & 0xFF in _NOT_DAMAGE and code not in _UNREADABLE:
                 raise StoreFailed(f"{self._path}: {error}") from error
             raise StoreCorrupt(f"{self._path} is damaged: {error}") from error
 

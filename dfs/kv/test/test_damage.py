@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import os
 import shutil
+import sqlite3
 from collections.abc import Callable
 from contextlib import closing
 from errno import EIO
@@ -17,7 +18,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk, RealFile
 from dfs.kv import page_check
 from dfs.kv.engines import BERKELEYDB, SEMIDBM, SQLITE, is_installed, open_engine
-from dfs.kv.errors import StoreCorrupt
+from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore
 
 PAGE = 4096
@@ -137,6 +138,20 @@ class SemidbmDamageTests(DamageContract, SynchronousTestCase):
 
 class SqliteDamageTests(DamageContract, SynchronousTestCase):
     engine = SQLITE
+
+    def test_unreadable_sector(self) -> None:
+        """It counts as damage, or every start would fail on it.  A failed write does not."""
+        error = sqlite3.OperationalError("disk I/O error")
+
+        def fail(*args: object, **options: object) -> None:
+            raise error
+
+        self.patch(sqlite3, "connect", fail)
+        for code in (8458, sqlite3.SQLITE_IOERR_READ):  # the first is SQLITE_IOERR_CORRUPTFS, for EIO
+            error.sqlite_errorcode = code
+            self.assertRaises(StoreCorrupt, self.open, self.sound)
+        error.sqlite_errorcode = sqlite3.SQLITE_IOERR_WRITE
+        self.assertRaises(StoreFailed, self.open, self.sound)
 
 
 class BerkeleyDamageTests(DamageContract, SynchronousTestCase):
