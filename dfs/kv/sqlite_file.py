@@ -17,9 +17,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from errno import EIO
 
-from dfs.disk.errors import SyncFailed
-from dfs.disk.interfaces import IDisk
-from dfs.disk.preallocation import LEAST, preallocate
+from dfs.disk.errors import DiskError, SyncFailed
+from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.preallocation import LEAST, PIECE, preallocate
 from dfs.kv.blocks import Block, decode_block
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 
@@ -51,6 +51,21 @@ _UNREADABLE = sqlite3.SQLITE_IOERR_READ, 8458  # SQLITE_IOERR_CORRUPTFS, which a
 _NOT_DAMAGE = sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN
 
 
+def _overwrite_bad_sectors(journal: IDiskFile) -> None:
+    """SQLite writes parts of the journal's pages, which the kernel must read first.  So an unreadable sector would fail
+    a commit after every start.  Whole pages are written without a read, and the drive then replaces the sector.
+
+    Call it only after the recovery and with the lock, when nothing in the journal is needed."""
+    size = journal.size()
+    for offset in range(0, size, PIECE):
+        length = min(PIECE, size - offset)
+        try:
+            journal.pread(length, offset)
+        except DiskError:
+            journal.pwrite([bytes(length + -length % PAGE)], offset)
+            journal.sync()
+
+
 class SqliteFile:
     """Everything here blocks, and raises StoreCorrupt, StoreFailed or DiskError.
 
@@ -78,7 +93,8 @@ class SqliteFile:
             if self._db.execute("SELECT sql FROM sqlite_master").fetchall() != [(_SCHEMA,), (None,)]:
                 raise StoreCorrupt("its schema has changed")
             self._lock()
-            disk.open(self._journal, create=True).close()
+            with closing(disk.open(self._journal, create=True)) as journal:
+                _overwrite_bad_sectors(journal)
             disk.sync_folder(folder)  # SQLite ignores a failure of this
             self._measure()
             self._opened = stack.pop_all()

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import closing
 from errno import EIO
 from functools import partial
+from pathlib import Path
 from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -152,6 +153,19 @@ class SqliteDamageTests(DamageContract, SynchronousTestCase):
             self.assertRaises(StoreCorrupt, self.open, self.sound)
         error.sqlite_errorcode = sqlite3.SQLITE_IOERR_WRITE
         self.assertRaises(StoreFailed, self.open, self.sound)
+
+    def test_unreadable_journal(self) -> None:
+        """The opening overwrites it in whole pages, because a commit could not write a part of such a page."""
+
+        def fail(file: RealFile, length: int, offset: int) -> bytes:
+            raise DiskError(file.path, "Input/output error", EIO)
+
+        journal = Path(self.sound, "tables.sqlite-journal")
+        journal.write_bytes(bytes(512) + b"old" * PAGE)
+        self.patch(RealFile, "pread", fail)
+        with closing(self.open(self.sound)) as store:
+            self.assertEqual(journal.read_bytes(), bytes(4 * PAGE))
+            self.readers()[-1](store)
 
 
 class BerkeleyDamageTests(DamageContract, SynchronousTestCase):
