@@ -270,7 +270,10 @@ class MetaServer(Service):
             self._service.keys.exchange.stop()
         self._end_leadership()
         if self._raft is not None:
-            await self._raft.stop()
+            try:
+                await self._raft.stop()
+            except StoreError as error:  # the log has what the tables lack
+                _log.warn("the tables could not be closed: {error}", error=error)
         self._transport.stop()
         await _when(self._last_words)
         await _when(self._peers.stop())

@@ -80,6 +80,23 @@ class LifeTests(SynchronousTestCase):
         cluster.world.run(5.0)
         self.assertIn("/data/raft", "".join(meta.fatal))
 
+    def test_a_stop_cannot_close(self) -> None:
+        """A stop whose tables cannot be closed still releases the folder, and loses nothing."""
+        cluster, close = self.cluster(3), MetadataMachine.close
+
+        def fail_once(machine: MetadataMachine) -> None:
+            patch.restore()
+            close(machine)
+            raise StoreFailed("the folder is gone")
+
+        cluster.store("a")
+        meta, patch = cluster.metas[0], self.patch(MetadataMachine, "close", fail_once)
+        cluster.world.run_until(meta.server.stopService())
+        meta.start()
+        cluster.world.run_until(meta.server.ready)
+        cluster.world.run(2.0)
+        self.assertEqual(cluster.status(meta).files, 1)
+
     def test_a_busy_port_refuses_the_start(self) -> None:
         """A start whose port is in use fails with a sentence, and leaves nothing locked."""
         cluster = Cluster()
