@@ -64,7 +64,7 @@ def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:
 
 def _is_stranger(folder: str, name: str, address: str) -> bool:
     """Whether another program listens at a node's port.  The node's own process would hold its folder's lock."""
-    if is_free(int(address.rpartition(":")[2])):
+    if is_free(port := int(address.rpartition(":")[2])):
         return False
     try:
         descriptor = os.open(os.path.join(folder, name, "data", "LOCK"), os.O_RDONLY | os.O_CLOEXEC)
@@ -76,7 +76,7 @@ def _is_stranger(folder: str, name: str, address: str) -> bool:
         return False
     finally:
         os.close(descriptor)
-    return True
+    return not is_free(port)  # the node may have ended since the first look
 
 
 def is_free(port: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import socket
 
@@ -42,4 +43,10 @@ class CopiedFolderTests(SynchronousTestCase):
         self.assertEqual(self.addresses(), [self.address])
         lock = RealDisk().lock(self.lock)
         self.addCleanup(lock.release)
+        self.assertEqual(self.addresses(), [self.address])
+
+    def test_server_that_just_ends(self) -> None:
+        """A node that dies between the looks at its port and at its lock is no stranger."""
+        RealDisk().lock(self.lock).release()
+        self.patch(fcntl, "flock", lambda *_: self.listener.close())
         self.assertEqual(self.addresses(), [self.address])
