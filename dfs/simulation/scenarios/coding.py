@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 
 from attrs import evolve
 
@@ -11,12 +11,13 @@ from dfs.client.admin.check import Finding
 from dfs.client.admin.recovery import Finding as RebuildFinding
 from dfs.client.admin.recovery import Verdict
 from dfs.client.errors import BadRequest, ChunkUnreadable
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions
 from dfs.protocol.messages import NodeChange, RebalanceAction
 from dfs.protocol.values import NodeState
 from dfs.simulation.checks.shards import stripes, unconverted
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
-from dfs.simulation.cluster.inspection import Chunk, chunk_server_states, leader_of, store_of
+from dfs.simulation.cluster.inspection import Chunk, chunk_server_states, head_of, leader_of, store_of
 from dfs.simulation.scenarios import rebuilding
 from dfs.simulation.scenarios.failing_disks import DEFAULTS
 from dfs.simulation.scenarios.moves import change, chunks, nodes
@@ -219,7 +220,14 @@ async def after_a_return(is_drained: bool, env: Environment) -> None:
 
 def coded(env: Environment) -> list[list[Chunk]]:
     leader = env.cluster.leader()
-    return [] if leader is None else list(stripes(store_of(leader.program)))
+    head = leader and head_of(leader.program)
+    return _stripes_at(store_of(leader.program), head.index) if leader and head else []
+
+
+@lru_cache(1)
+def _stripes_at(store: IKeyValueStore, applied: int) -> list[list[Chunk]]:
+    """A condition is asked after every event, but the tables change only with the ``applied`` index."""
+    return list(stripes(store))
 
 
 async def through_crashes(env: Environment) -> None:
