@@ -31,11 +31,10 @@ class LoopDisk:
     def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
         self.path, self.image = folder / name, folder / f"{name}.img"
         self.path.mkdir()
-        self.image.touch()
-        os.truncate(self.image, size)
         kind, *options = kind.split()
+        self._size, self._mkfs = size, (f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()))
         try:
-            run(f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()), self.image)
+            self._format()
             self._attach()
         except (OSError, subprocess.CalledProcessError) as error:
             raise NotPermitted(f"a loop device needs root, losetup and mkfs.{kind}: {error}") from error
@@ -47,6 +46,11 @@ class LoopDisk:
         except subprocess.CalledProcessError as error:
             raise NotPermitted(f"a loop device needs root and a kernel with {kind}: {error.stderr}") from error
         cleanup.callback(self.unmount)
+
+    def _format(self) -> None:
+        self.image.touch()
+        os.truncate(self.image, self._size)
+        run(*self._mkfs, self.image)
 
     def _attach(self) -> None:
         self.device = run("losetup", "--find", "--show", self.image)
@@ -74,6 +78,13 @@ class LoopDisk:
         self.unmount()
         self._detach()
         self.image.unlink()
+
+    def replace(self) -> None:
+        """Mount an empty disk in its place.  It is another device, because a mount namespace may still hold this."""
+        self.discard()
+        self._format()
+        self._attach()
+        self.mount()
 
     def mount(self) -> None:
         run("mount", "-o", self._options, self.device, self.path)

@@ -115,9 +115,7 @@ class ChunkServerTests(DiskCase):
         """A disk that fails every call is healed, and an empty one takes its place."""
         self.assert_healed_after(self.disk.shut_down)
         self.must("cluster", "kill", self.node)
-        self.disk.unmount()
-        run("mkfs.ext4", "-q", "-F", self.disk.device)
-        self.disk.mount()
+        self.disk.replace()
         (self.disk.path / "data").mkdir()
         self.must("cluster", "restart", self.node)
         wait_until(lambda: "has failed" not in self.alarms() and "another folder" in self.alarms(), 1.0)
