@@ -19,7 +19,7 @@ ONLY =
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
-	@echo 'make test             10 to 15 minutes: lint, documents, unit tests, the shorter tests on real processes'
+	@echo 'make test             10 to 20 minutes: lint, documents, unit tests, the shorter tests on real processes'
 	@echo 'make test-rest        the other tests on real processes, browser, lab, mount, planted bugs, counts, more seeds'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
 	@echo '                      groups: lint documents units functional browser lab mount planted counts seeds'
