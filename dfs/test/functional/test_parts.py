@@ -1,5 +1,6 @@
 """Files are changed, read and synced on real processes, while the leader is killed."""
 
+import contextlib
 import os
 import signal
 from pathlib import Path
@@ -114,8 +115,12 @@ class PartsTests(RealClusterCase):
         self.dfs("get", "replaced", "image")
         image = Path(self.folder, "image")
         self.assertTrue(image.read_bytes() == half * 2)
-        for paths in ([image], self.chunk_files("chunk-1")):
-            self.assertLess(sum(os.stat(path).st_blocks * 512 for path in paths), 2 << 20)
+        self.assertLess(image.stat().st_blocks * 512, 2 << 20)
+        taken = []
+        for path in self.chunk_files("chunk-1"):
+            with contextlib.suppress(FileNotFoundError):  # the replicas of the refused put are being deleted
+                taken.append(os.stat(path).st_blocks * 512)
+        self.assertLess(sum(taken), 2 << 20)
 
     def sync_and_kill(self, leader):
         os.mkdir(os.path.join(self.folder, "tree"))
