@@ -19,8 +19,10 @@ from dfs.client.api import Client
 from dfs.client.errors import BadTime, DFSError, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
 from dfs.client.times import show_time
+from dfs.disk.marks import Fullness
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
+from dfs.protocol.values import NodeState
 
 TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
 
@@ -119,3 +121,6 @@ async def undoable(client: Client, options: argparse.Namespace, name: str, tally
         with suppress(DFSError):  # there is no way back if the cluster keeps no trash
             await client.at(moment).folders.exists(name)
             tally.undo = undo_line(options, name, moment)
+            nodes = await client.operator.nodes()
+            if any(node.state is NodeState.ALIVE and node.fullness >= Fullness.YIELDING for node in nodes):
+                tally.undo_warning = "a disk is nearly full, so the trash may erase these files within seconds"

@@ -41,6 +41,7 @@ class Tally:
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
         self.undo = ""  # the command that undoes it
+        self.undo_warning = ""  # why that may soon stop working
         self._moved = 0
         self._hint = ""
         self._as_json, self._bar = as_json, bar
@@ -102,6 +103,8 @@ class Tally:
                 print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
             if self.undo:
                 print(f"  to undo this: {printable(self.undo)}")
+        if self.undo_warning:
+            print_error(0, self.undo_warning, "undo it at once if it was a mistake", self._as_json)
         return self.code()
 
     def code(self) -> int:

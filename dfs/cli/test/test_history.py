@@ -25,6 +25,7 @@ from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.scenarios.full_disks import MARKS
 from dfs.simulation.world.host import World
 
 FILES = {"p/a": b"a", "p/ab": b"ab", "p/sub/c": b"c", "q/d": b"d"}
@@ -95,6 +96,15 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.contents(), before)
         self.dfs(f"{again} --yes")
         self.assertEqual(self.contents(), {"q/d": b"d"})
+
+    def test_printed_line_on_full_disks(self):
+        """The trash ends early there, so the line comes with a warning."""
+        self.assertIn("to undo this", self.dfs("rm -r q"))
+        self.assertEqual(self.err, "")
+        next(iter(self.cluster.chunks.values())).host.disk.fill(MARKS.trash)
+        self.wait(3)
+        self.assertIn("to undo this", self.dfs("rm -r p"))
+        self.assertIn("the trash may erase these files within seconds", self.err)
 
     def test_asks(self):
         """It shows what it would do, changes nothing without a yes, and deletes new files only with --delete."""
