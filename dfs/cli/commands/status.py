@@ -46,10 +46,13 @@ def repair(document: dict[str, Any]) -> str:
         return "not known without a leader"
     has_shards = any(Scheme.parse(each).is_coded for each in document.get("redundancy", {}).get("folders", {}).values())
     if not debt["chunks"]:
-        if any(disk_state(each) == "failed" and each["state"] != "dead" for each in document.get("chunk_servers", ())):
+        servers = document.get("chunk_servers", ())
+        if any(disk_state(each) == "failed" and each["state"] != "dead" for each in servers):
             return "not begun: a disk has failed, and may still come back"
-        is_counting = healing is not None and healing["counting"]
-        return "nothing to do as far as known, still counting" if is_counting else "nothing to do"
+        if healing is not None and healing["counting"]:
+            return "nothing to do as far as known, still counting"
+        is_silent = any(each["state"] == "suspect" for each in servers)
+        return "not begun: a disk is silent, and may still come back" if is_silent else "nothing to do"
     chunks = f"{count(debt['chunks'], 'chunk')} ({format_size(debt['bytes'])})"
     parts = [f"{chunks} with too few copies, {debt['single_copy']} with only one"]
     if has_shards:

@@ -335,6 +335,10 @@ class StatusTests(SynchronousTestCase):
         self.assertIn("1 WITH NONE, 2 that no server can take now; copying 0 B/s, time to go unknown", line)
         found = m.Redundancy(0, 0, 0, 0, 0, True, 0, 0, 0, 0, "", None, ())
         self.assertIn("still counting", status.repair(with_redundancy(document, found)))
+        found = m.Redundancy(0, 0, 0, 0, 0, False, 0, 0, 0, 0, "", None, ())
+        self.assertIn("not begun: a disk is silent", status.repair(with_redundancy(document, found)))
+        document["chunk_servers"][0]["state"] = "alive"
+        self.assertEqual(status.repair(with_redundancy(document, found)), "nothing to do")
 
     def test_order(self) -> None:
         """Nodes are listed as one counts."""
