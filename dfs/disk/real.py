@@ -285,6 +285,15 @@ class RealFile:
         except SyncFailed as failure:
             self._failure = failure  # the kernel may have dropped the pages: the next sync must not return 0
 
+    def is_written(self) -> bool:
+        """Whether it is certain that no write has failed in the background.  A failure is kept for the next sync."""
+        try:
+            with syncing(self.path):
+                return syncfs.is_written(self._descriptor)
+        except SyncFailed as failure:
+            self._failure = failure
+            return False
+
     def forget(self, length: int, offset: int) -> None:
         """Whole pages only: the kernel keeps one of which a part was not named, so the range is widened to pages."""
         start = offset - offset % PAGE
@@ -454,14 +463,14 @@ class RealDisk:
         if len(ours) != len(files):
             return False
         with syncing(files[0].path):
-            return syncfs.sync([file.fileno() for file in ours])
+            return syncfs.sync(ours[0].fileno()) and all(file.is_written() for file in ours[1:])
 
     def sync_folders_together(self, paths: Sequence[str]) -> bool:
         with translated(paths[0]):
             descriptor = os.open(paths[0], os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             with syncing(paths[0]):
-                if is_synced := syncfs.sync([descriptor]):
+                if is_synced := syncfs.sync(descriptor):
                     sync_folder_descriptor(descriptor)  # without a journal, ext4 writes names after the flush of syncfs
                 return is_synced
         finally:

@@ -14,13 +14,13 @@ import errno
 import os
 import re
 import sys
-from collections.abc import Sequence
 
 SAFE = (0xEF53, 0x58465342)  # linux/magic.h: ext4, XFS
 FIRST_KERNEL = (5, 17)
 MOST_DIRTY = 256 << 20  # bytes; a spinning disk writes them in two seconds
 MEMINFO = "/proc/meminfo"
 WRITE_AND_WAIT = 7  # all three flags of sync_file_range(2)
+REFUSED = (errno.ENOSYS, errno.EPERM)  # a sandbox does not allow the call
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -44,15 +44,23 @@ def is_quick() -> bool:
     return found is not None and int(found[1]) << 10 <= MOST_DIRTY
 
 
-def sync(descriptors: Sequence[int]) -> bool:
-    """Make the files durable.  False if that cannot be promised, so that each has to be synced.  Raises OSError."""
-    if not is_safe(descriptors[0]) or not is_quick():
+def sync(descriptor: int) -> bool:
+    """Make all files of this one's file system durable.  False if that cannot be promised, so that each has to be
+    synced.  Raises OSError, but not for errors from before this file was opened: see :func:`is_written`."""
+    if not is_safe(descriptor) or not is_quick():
         return False
-    if _libc.syncfs(descriptors[0]) != 0:
-        if (number := ctypes.get_errno()) in (errno.ENOSPC, errno.EDQUOT, errno.ENOSYS, errno.EPERM):
-            return False  # each file still has its own error, if any
-        raise OSError(number, os.strerror(number))
-    for descriptor in descriptors[1:]:  # syncfs misses errors from before the first one was opened
-        if _libc.sync_file_range(descriptor, ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) != 0:
-            raise OSError(number := ctypes.get_errno(), os.strerror(number))
-    return True
+    if _libc.syncfs(descriptor) == 0:
+        return True
+    if (number := ctypes.get_errno()) in (errno.ENOSPC, errno.EDQUOT, *REFUSED):
+        return False  # each file still has its own error, if any
+    raise OSError(number, os.strerror(number))
+
+
+def is_written(descriptor: int) -> bool:
+    """Whether the kernel says that no write of this file has failed.  Raises OSError if one has, which no later
+    fdatasync reports again."""
+    if _libc.sync_file_range(descriptor, ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) == 0:
+        return True
+    if (number := ctypes.get_errno()) in REFUSED:
+        return False
+    raise OSError(number, os.strerror(number))

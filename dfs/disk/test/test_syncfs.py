@@ -28,16 +28,27 @@ class SyncTogetherTests(SynchronousTestCase):
         self.patch(syncfs, "is_safe", lambda descriptor: True)
         self.patch(syncfs, "MEMINFO", self.mktemp())
         Path(syncfs.MEMINFO).write_text(f"Cached: 1 kB\nDirty:    {dirty >> 10} kB\n")
-        files = [RealDisk().open(os.path.abspath(self.mktemp()), create=True) for _ in range(2)]
-        for file in files:
+        self.files = [RealDisk().open(os.path.abspath(self.mktemp()), create=True) for _ in range(2)]
+        for file in self.files:
             self.addCleanup(file.close)
-        return RealDisk().sync_together(files)
+        return RealDisk().sync_together(self.files)
 
     def test_errors(self) -> None:
-        """An error of the file system or of one file is final.  A lack of space is left to each file's own sync."""
+        """An error of the file system is final.  A lack of space is left to each file's own sync."""
         self.assertEqual((self.together(), self.together(errno.ENOSPC)), (True, False))
         self.assertRaises(SyncFailed, self.together, errno.EIO)
-        self.assertRaises(SyncFailed, self.together, 0, errno.EIO)
+
+    def test_error_of_one_file(self) -> None:
+        """The kernel tells it only once, so it is kept for that file's own sync."""
+        for error in (errno.EIO, errno.ENOSPC):
+            self.assertFalse(self.together(each=error))
+            self.files[0].sync()
+            self.assertEqual(self.assertRaises(SyncFailed, self.files[1].sync).errno, error)
+
+    def test_no_sync_file_range(self) -> None:
+        """Where a sandbox lacks the call, files are synced one by one."""
+        self.assertFalse(self.together(each=errno.ENOSYS))
+        self.files[1].sync()
 
     def test_folders(self) -> None:
         """Folders are synced together on the same terms."""
@@ -56,4 +67,4 @@ class SyncTogetherTests(SynchronousTestCase):
         """Nothing is promised for a file system that is not known to be safe."""
         descriptor = memory_file("test")
         self.addCleanup(os.close, descriptor)
-        self.assertFalse(syncfs.sync([descriptor]))
+        self.assertFalse(syncfs.sync(descriptor))
