@@ -354,6 +354,8 @@ class ChunkServer(Service):
             self._file_server.connectionLost()
         if self.port is not None:
             await self._closed(self.port)
+        if self.store is not None:
+            self.store.healed.stop()
         if self.service is not None:
             await self._drained(self.service)
         if self._reporters is not None:

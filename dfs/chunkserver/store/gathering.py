@@ -36,6 +36,7 @@ class Gathering:
         self._inside = 0
         self._first = self._until = float("-inf")
         self._timer: IDelayedCall | None = None
+        self._is_stopped = False
 
     async def with_others(self, publish: Callable[[], Awaitable[T]]) -> T:
         """Call ``publish`` when it is time, in one turn with the others."""
@@ -44,11 +45,18 @@ class Gathering:
             self._until = now + MEMORY
         self._inside += 1
         try:
-            if now < self._until:
+            if now < self._until and not self._is_stopped:
                 await self._turn(now)
             return await publish()
         finally:
             self._inside -= 1
+
+    def stop(self) -> None:
+        """Let no replica wait any more.  One that waits uses no thread, so a stop would take the disk for idle."""
+        self._is_stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+            self._go()
 
     def _turn(self, now: float) -> Deferred[None]:
         if self._timer is None:

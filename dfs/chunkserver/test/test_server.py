@@ -11,10 +11,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import startup
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.server import ChunkServer
+from dfs.chunkserver.server import DRAIN, ChunkServer
 from dfs.chunkserver.store import saved
+from dfs.chunkserver.store.gathering import QUIET
 from dfs.chunkserver.test.fakes import blocks_of, content_of, held_by, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
+from dfs.chunkserver.transfer.send import copy_request
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
     BadRequest,
@@ -323,6 +325,30 @@ class LifeTests(SynchronousTestCase):
         cluster.world.run_until(cluster.start(1).ready)
         folder = Layout(DATA, CLUSTER).folder(chunk(1))
         self.assertEqual(cluster.world.hosts["chunk-1"].disk.list_folder(folder), [])
+
+    def test_stop_while_copies_gather(self) -> None:
+        """Copies that end just before a stop cuts them off write nothing after the folder was given back."""
+        cluster = Cluster(2)
+        world, targets, disk = cluster.world, cluster.targets(1), cluster.world.hosts["chunk-1"].disk
+        pool, puts = cluster.servers[2]._pool, []
+        assert pool is not None
+        for ref in map(chunk, (1, 2, 3)):
+            grant = cluster.grant(ref, GrantKind.COPY, spread=Spread(targets, 1))
+            connection = world.run_until(pool.acquire(targets[0].address, targets[0].name))
+            puts.append(connection.open_put(copy_request(ref, len(CONTENT), targets, grant, None), 30.0))
+            puts[-1].answer.addErrback(lambda failure: failure.trap(DFSError))
+            for block in blocks_of(CONTENT):
+                puts[-1].write(block)
+        world.run(0.5)
+        stopped = cluster.servers[1].stopService()
+        world.run(DRAIN - QUIET / 2)
+        for put in puts:
+            put.end(len(CONTENT), sha256_of(CONTENT))
+        world.run_until(stopped)
+        folders = [Layout(DATA, CLUSTER).folder(chunk(file_id)) for file_id in (1, 2, 3)]
+        names = list(map(disk.list_folder, folders))
+        world.run(2 * QUIET)
+        self.assertEqual(list(map(disk.list_folder, folders)), names)
 
     def again(self, cluster: Cluster) -> tuple[ChunkServer, list[str]]:
         """Server 1 once more, after it was stopped, and what it says when it cannot go on."""
