@@ -17,7 +17,7 @@ from dfs.raft.codec import CodecError, decode_message
 from dfs.raft.compaction import IBackupLog
 from dfs.raft.config import NodeConfig
 from dfs.raft.core import RaftCore
-from dfs.raft.errors import RaftError, Stopped
+from dfs.raft.errors import RaftError, Stopped, StorageFailed
 from dfs.raft.interfaces import IRaftTransport, IStateMachine, MemberProgress, RaftStatus
 from dfs.raft.leadership import Leadership
 from dfs.raft.membership import Change, Configuration
@@ -167,6 +167,8 @@ class RaftNode:
                 await self._log_lane.run(storage.mark_commit, running.core.kept_commit)
             except NoSpace:
                 _log.warn("the disk is full: no commit marker at the end of the log")
+            except StorageFailed as error:  # the marker only helps to notice a later loss
+                _log.warn("no commit marker at the end of the log: {error}", error=error)
         try:
             await self._apply_lane.run(self._machine.close)
         except Exception as error:  # after a failure of the store its closing may fail too

@@ -23,7 +23,8 @@ from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import ClusterFull, DeadlinePassed, DFSError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE
-from dfs.raft.errors import StorageCorrupt, WrongCluster
+from dfs.raft.errors import StorageCorrupt, StorageFailed, WrongCluster
+from dfs.raft.storage.storage import LogStorage
 
 
 class LifeTests(SynchronousTestCase):
@@ -92,6 +93,22 @@ class LifeTests(SynchronousTestCase):
         cluster.store("a")
         meta, patch = cluster.metas[0], self.patch(MetadataMachine, "close", fail_once)
         cluster.world.run_until(meta.server.stopService())
+        meta.start()
+        cluster.world.run_until(meta.server.ready)
+        cluster.world.run(2.0)
+        self.assertEqual(cluster.status(meta).files, 1)
+
+    def test_a_stop_cannot_write_the_log(self) -> None:
+        """So does a stop whose last write to the log fails."""
+
+        def fail(storage: LogStorage, commit: int) -> None:
+            raise StorageFailed("the disk failed")
+
+        cluster = self.cluster(3)
+        cluster.store("a")
+        meta, patch = cluster.metas[0], self.patch(LogStorage, "mark_commit", fail)
+        cluster.world.run_until(meta.server.stopService())
+        patch.restore()
         meta.start()
         cluster.world.run_until(meta.server.ready)
         cluster.world.run(2.0)
