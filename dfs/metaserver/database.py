@@ -31,6 +31,10 @@ from dfs.protocol.errors import BadRequest, Busy, DFSError, NotLeader, NotReady,
 from dfs.raft import errors as raft
 
 MAX_WAITING = 10_000  # reads
+BUSY = 30  # reads and log entries a second, from which the tables count as busy
+SAMPLE = 0.15  # seconds over which they are counted at least
+BUSY_REST = 20  # of a routine job while the tables are busy, as a multiple of the time that it has just worked
+LONGEST_REST = 10.0  # seconds
 
 Answer = TypeVar("Answer")
 Result = TypeVar("Result")
@@ -79,6 +83,7 @@ class Database:
         self._addresses, self._failed = addresses, failed
         self._turn: list[Deferred[None]] = []
         self._waiting = self._reads = 0
+        self._sampled, self._is_busy = (clock.seconds(), 0), False
         self.check_level: Callable[[Command], Awaitable[None]] | None = None
         self.check_space: Callable[[Command], None] = lambda _: None
 
@@ -126,6 +131,18 @@ class Database:
     def traffic(self) -> int:
         """A number that grows with each read and each applied entry, but not with a :meth:`look`."""
         return self._reads + self.applied
+
+    def is_busy(self) -> bool:
+        """Whether there was much traffic since this was last asked, so that long jobs should slow down."""
+        now, (then, former) = self._clock.seconds(), self._sampled
+        if now - then >= SAMPLE:
+            self._sampled, self._is_busy = (now, self.traffic), self.traffic - former >= BUSY * (now - then)
+        return self._is_busy
+
+    def rest_after(self, seconds: float) -> float:
+        """How long a routine job rests after it has read the tables for so long.  One thread serves the tables, and
+        under `dfs serve` all members share an interpreter.  So clients lose about twice the time that a job takes."""
+        return min(BUSY_REST * seconds, LONGEST_REST) if self.is_busy() else 0.0
 
     async def look(self, question: Callable[..., Result], *arguments: Any, by_key: bool = False) -> Result:
         """``question(store, *arguments)`` on what is applied here now, which may be old.  For the leader's own jobs:

@@ -158,7 +158,7 @@ class MetaServer(Service):
             )
         await self._own_disk.start(self._disk, lambda: max(raft.waited, self._own_tables.waited))
         self._disk_space.start(lane, machine, raft)
-        self._own_tables.start(raft)
+        self._own_tables.start(raft, services.database)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused

@@ -25,6 +25,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, TablesHang, remove_aside
+from dfs.metaserver.database import Database
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.node import RaftNode
 from dfs.runtime.interfaces import ILane, Runtime
@@ -45,7 +46,7 @@ FEWEST, MOST = 16, 1000
 SLICE_TIME = 0.05
 """Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
 REST = 3
-"""How many times as long as a slice took the scrub rests after it."""
+"""How many times as long as a slice took the scrub rests after it, unless busy tables ask for more."""
 SAVE_INTERVAL = 10.0
 
 
@@ -88,8 +89,8 @@ class OwnTables:
         self._machine.scrub.keep_in(self._disk, f"{folder}/tables", self._machine.state_hash())
         return bool(self._disk.exists(f"{folder}/{ASIDE}"))
 
-    def start(self, raft: RaftNode) -> None:
-        self._raft, self._logged = raft, raft.status().last_index
+    def start(self, raft: RaftNode, database: Database) -> None:
+        self._raft, self._database, self._logged = raft, database, raft.status().last_index
         self._saved_at = self._runtime.reactor.seconds()
         self._scrub_from = self._saved_at + min(FIRST_SCRUB, self._config.scrub_period or FIRST_SCRUB)
         self._tell()
@@ -175,8 +176,10 @@ class OwnTables:
                 return
             took = clock.seconds() - begun
             self._limit = max(FEWEST, self._limit // 2) if took > SLICE_TIME else min(MOST, 2 * self._limit)
+            for_clients = 0.0 if self._has_aside else self._database.rest_after(took)  # an alarm waits for that pass
+            rest = min(max(SLICE_TIME, REST * took, for_clients), SAVE_INTERVAL)
             rested: Deferred[None] = Deferred()
-            self._resting = clock.callLater(min(max(SLICE_TIME, REST * took), SAVE_INTERVAL), rested.callback, None)
+            self._resting = clock.callLater(rest, rested.callback, None)
             await rested
 
     def _slice(self, limit: int, saves: bool, now: int) -> bool:

@@ -28,8 +28,7 @@ from dfs.protocol.messages import Census
 from dfs.protocol.messages.safety import MAX_GROUPS
 
 PAGES = 10  # of one step
-BUSY = 20  # reads and log entries between two steps, from which the tables count as busy
-PAGES_WHILE_BUSY = 2  # of a step for which nobody waits
+PAGES_WHILE_BUSY = 2  # of a step for which nobody waits, while the tables are busy
 REST = 10  # between two counts of several steps, as a multiple of the time that the last one took
 CREDIT = 60.0  # seconds of rest that can be saved up, so that a few short counts may follow each other at once
 WAIT = 1.5  # seconds for which a recount is waited for; clients give up after 2
@@ -40,7 +39,8 @@ POLL = 0.02
 class _Count:
     """
     One run of the census.  ``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it
-    does not pause.  ``resumed`` is when it was taken from the tables, where it may have lain for days.
+    does not pause.  ``resumed`` is when it was taken from the tables, where it may have lain for days.  It gives way
+    to clients until ``rests_until``, and has done so for ``rested`` seconds in all.
     """
 
     places: Mapping[int, Place]
@@ -49,6 +49,8 @@ class _Count:
     after: bytes | None = b""
     steps: int = 0
     hurries_until: float = 0.0
+    rests_until: float = 0.0
+    rested: float = 0.0
     resumed: float | None = None
     tally: Tally = field(factory=Tally)
 
@@ -74,7 +76,6 @@ class CensusTaker:
         self._finished: _Count | None = None
         self._changes = b""  # as of the last request
         self._next_due = float("-inf")
-        self._traffic = 0  # of the tables, as of the last step
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
         """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
@@ -140,29 +141,34 @@ class CensusTaker:
         """Whether the latest count has ended, and began before that."""
         return self._running is None and self._finished is not None and self._finished.began < moment
 
-    def _pages(self, count: _Count) -> int:
-        """How many pages this step reads.  Clients come first, because one thread serves the tables."""
-        former, self._traffic = self._traffic, self._services.database.traffic
-        is_awaited = not count.steps or self._services.seconds() < count.hurries_until
-        return PAGES if is_awaited or self._traffic - former < BUSY else min(PAGES, PAGES_WHILE_BUSY)
-
     async def step(self) -> bool:
-        """A round of the periodic job: read the next pages of the count that is under way, if any."""
-        count = self._running
+        """A round of the periodic job: read the next pages of the count that is under way, if any.
+
+        A count for which nobody waits slows down while the tables are busy.  It does so much more if it only renews a
+        result that clients can be given meanwhile."""
+        count, database, began = self._running, self._services.database, self._services.seconds()
         if count is None:
             return False
-        for _ in range(self._pages(count)):
-            page, count.after = await self._services.database.look(count_page, count.after, count.places)
+        gives_way = database.is_busy() and count.steps > 0 and began >= count.hurries_until
+        if gives_way and began < count.rests_until:
+            return False
+        for _ in range(min(PAGES, PAGES_WHILE_BUSY) if gives_way else PAGES):
+            page, count.after = await database.look(count_page, count.after, count.places)
             count.tally.add(page)
             if count is not self._running:
                 break
             if count.after is None:
                 now = self._services.seconds()
                 if count.steps:
-                    self._next_due = max(self._next_due, now - CREDIT) + REST * (now - (count.resumed or count.began))
+                    worked = max(0.0, now - (count.resumed or count.began) - count.rested)
+                    self._next_due = max(self._next_due, now - CREDIT) + REST * worked
                 self._running, self._finished = None, count
                 break
         count.steps += 1
+        if gives_way and self._finished is not None and self._finished.places == count.places:
+            now = self._services.seconds()
+            rest = database.rest_after(now - began)
+            count.rests_until, count.rested = now + rest, count.rested + rest
         if count is self._running or count is self._finished:
             await self._keep(count)
         return self._running is not None and self._services.seconds() < self._running.hurries_until

@@ -88,7 +88,7 @@ class CensusTests(SafetyCase):
         look = database.look
 
         async def slowly(question, *arguments, **options):
-            if question is census.count_page:
+            if question is taker.count_page:
                 await deferLater(self.cluster.leader().program._service.services.runtime.reactor, seconds)
             return await look(question, *arguments, **options)
 
@@ -150,8 +150,8 @@ class CensusTests(SafetyCase):
             self.assertEqual(self.counted(counts=False), [("3", 3, 2, 16, 16_000)])
             self.assertLessEqual(len(pages), most)
 
-    def test_clients_come_first(self):
-        """A count for which nobody waits slows down while the tables are busy, but not for a few requests."""
+    def large_count(self):
+        """Store a file of many pages.  Returns the list of pages that are read, and a client that has not begun."""
         pages, count_page = [], census.count_page
         self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
         self.patch(taker, "WAIT", 0.0)
@@ -160,6 +160,11 @@ class CensusTests(SafetyCase):
         services = self.cluster.leader().program._service.services
         reading = LoopingCall(lambda: Deferred.fromCoroutine(services.database.read(queries.head)))
         reading.clock = services.runtime.reactor
+        return pages, reading
+
+    def test_clients_come_first(self):
+        """A count for which nobody waits slows down while the tables are busy, but not for a few requests."""
+        pages, reading = self.large_count()
         self.assertIsNone(self.counted())
         for interval, expected in ((0.002, range(5, 15)), (0.1, range(35, 65))):
             reading.start(interval)
@@ -168,6 +173,28 @@ class CensusTests(SafetyCase):
             self.wait(1)
             reading.stop()
             self.assertIn(len(pages), expected)
+
+    def test_recount_beside_clients(self):
+        """While there is a result to give, busy tables spend about a twentieth of their time on the next one.  These
+        rests do not put off the count after that."""
+        pages, reading = self.large_count()
+        self.counted()
+        self.wait(5)
+        self.store("box/b")
+        self.slow_pages(0.05)
+        reading.start(0.002)
+        self.assertEqual(self.counted(), [("3", 3, 2, 120, 120 << 16)])
+        pages.clear()
+        self.wait(20)
+        reading.stop()
+        self.assertIn(len(pages), range(15, 25))
+        self.wait(30)
+        self.assertEqual(self.counted(counts=False)[0][3], 121)
+        self.store("box/c")
+        self.wait(200)
+        self.counted()
+        self.wait(30)
+        self.assertEqual(self.counted(counts=False)[0][3], 122)
 
     def test_pause_earns_no_rest(self):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
