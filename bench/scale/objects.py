@@ -36,16 +36,20 @@ from bench.s3.load import rate
 from bench.sides.minio import Minio
 from bench.sides.serve import Dfs
 from bench.sides.side import BUCKET, Side
+from dfs.test.harness.processes import pause
 
 DISKS = 4
 FOLDERS = 1000
 BODY = memoryview(Random(0).randbytes(1024))
 BATCH = 5000  # objects between two notes of progress
 
+CALM, CALM_FOR, PATIENCE = 0.1, 2, 300  # a share of one core, for so many seconds; and the longest wait for that
+
+FIRST_PUT = "PUT a second, 16 at once, in the first seconds after a start"
 PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
 FULL, DELIMITED = "full listing, names a second", "listing of 1,000 folders, ms"
 START, MEMORY, FILL_MEMORY = "time to start, s", "memory, MiB", "most memory while it was filled, MiB"
-METADATA = "disk for metadata, MiB"
+BUSY, METADATA = "time from the start until its own work is done, s", "disk for metadata, MiB"
 
 
 def key_of(number: int) -> str:
@@ -109,10 +113,13 @@ class Store:
         self.side.start_again()
         found = {START: time.monotonic() - began}
         draw = Random()
-        new = [f"new/{draw.getrandbits(80):020x}" for _ in range(requests)]
-        old = [key_of(draw.randrange(self.size)) for _ in range(requests)]
-        for row, method, keys in ((PUT, "PUT", new), (GET, "GET", old)):
-            found[row] = rate(self.side, method, {f"{BUCKET}/{key}": BODY for key in keys}, 16)
+        new = [f"{BUCKET}/new/{draw.getrandbits(80):020x}" for _ in range(2 * requests)]
+        old = [f"{BUCKET}/{key_of(draw.randrange(self.size))}" for _ in range(requests)]
+        found[FIRST_PUT] = rate(self.side, "PUT", dict.fromkeys(new[:requests], BODY), 16)
+        found[BUSY] = self._wait_until_calm() - began
+        found[PUT] = rate(self.side, "PUT", dict.fromkeys(new[requests:], BODY), 16)
+        found[GET] = rate(self.side, "GET", dict.fromkeys(old, BODY), 16)
+        print(f"{self.title}: {', '.join(f'{value:.0f}' for value in found.values())}", file=sys.stderr)
         folders = len({key_of(number)[:8] for number in range(min(self.size, 100 * FOLDERS))})
         found[DELIMITED] = 1000 * self._list(folders, rb"<CommonPrefixes>", Delimiter="/")
         if not turn:
@@ -121,6 +128,16 @@ class Store:
         self.side.stop()
         for row, value in found.items():
             self.figures[row].append(value)
+
+    def _wait_until_calm(self) -> float:
+        """A start is followed by work, such as inventories, and a backup that is due.  Returns when that had ended."""
+        end = time.monotonic() + PATIENCE
+        while (now := time.monotonic()) < end:
+            before = self.side.cpu_seconds()
+            pause(CALM_FOR)
+            if self.side.cpu_seconds() - before < CALM * CALM_FOR:
+                break
+        return now
 
     def _list(self, expected: int, tag: bytes, **asked: str) -> float:
         """The seconds for all pages, without those for signing.  Raises RuntimeError if a name is missing."""
@@ -154,7 +171,7 @@ class Store:
 def table(stores: list[Store]) -> str:
     """Medians, but for the memory, which is the most of any round."""
     lines = [f"| | {' | '.join(store.title for store in stores)} |", "|---" * (1 + len(stores)) + "|"]
-    for row in (PUT, GET, FULL, DELIMITED, START, MEMORY, FILL_MEMORY, METADATA):
+    for row in (PUT, GET, FULL, DELIMITED, START, FIRST_PUT, BUSY, MEMORY, FILL_MEMORY, METADATA):
         values = [(max if row == MEMORY else median)(store.figures[row]) for store in stores]
         lines.append(f"| {row} | {' | '.join(f'{value:,.{int(value < 20)}f}' for value in values)} |")
     return "\n".join(lines)

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
@@ -150,8 +151,20 @@ class Side:
             key = hmac.digest(key, part.encode(), "sha256")
         return [presign(method, url, name, self.keys[0], key, now, 3600).removeprefix(url) for name in names]
 
+    def _of_processes(self, name: str) -> list[str]:
+        """A file in /proc of each of its processes."""
+        texts = []
+        for pid in (pid for each in self.running for pid in each.family()):
+            with suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
+                texts.append(Path(f"/proc/{pid}/{name}").read_text())
+        return texts
+
+    def cpu_seconds(self) -> float:
+        """How much of the processor its present processes have used."""
+        fields = (text.rpartition(")")[2].split() for text in self._of_processes("stat"))
+        return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
+
     def memory(self) -> float:
         """The proportional set size of all its processes, in MiB."""
-        pids = [pid for each in self.running for pid in each.family()]
-        texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in pids)
+        texts = self._of_processes("smaps_rollup")
         return sum(int(re.findall(r"^Pss: +(\d+)", text, re.MULTILINE)[0]) for text in texts) / 1024
