@@ -13,7 +13,7 @@ from itertools import takewhile
 from dfs.cli.command import Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file, is_folder
-from dfs.cli.files.tally import DELETED, Tally
+from dfs.cli.files.tally import DELETED, Tally, warn_of_short_undo
 from dfs.cli.output import print_error, printable
 from dfs.client.api import Client
 from dfs.client.errors import BadTime, DFSError, PermissionDenied
@@ -22,6 +22,7 @@ from dfs.client.times import show_time
 from dfs.disk.marks import Fullness
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 
 TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
@@ -105,22 +106,33 @@ def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str
     return shlex.join(["dfs", "undo", *([*words, "--", name] if name.startswith("-") else [name or "/", *words])])
 
 
+async def may_trash_end(client: Client) -> bool:
+    """Whether fewer disks have room than a new file needs.  The trash then ends early."""
+    with suppress(DFSError):  # the answer only adds a warning
+        alive = [node for node in await client.operator.nodes() if node.state is NodeState.ALIVE]
+        if short := sum(node.fullness >= Fullness.YIELDING for node in alive):
+            policy = (await client.folders.redundancy("")).policy
+            return len(alive) - short < (policy.scheme.pieces if policy else DEFAULT_COPIES)
+    return False
+
+
 @asynccontextmanager
 async def undoable(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> AsyncIterator[None]:
     """Around a change of a file or folder: ``tally`` gets the line that undoes it, if the cluster can do that."""
     moment = None
     with suppress(DFSError):  # older servers have no history, and a user may delete without the right to read it
         moment = await client.history.moment(name)
+    may_end = moment is not None and await may_trash_end(client)
     try:
         yield
     except BaseException:
         if moment and (tally.counts["files"] or tally.counts[DELETED]) and not options.json:
             print(f"dfs: to undo what was done: {printable(undo_line(options, name, moment))}", file=sys.stderr)
+            if may_end:
+                warn_of_short_undo(options.json)
         raise
     if moment and (tally.counts["files"] or tally.counts[DELETED]):
         with suppress(DFSError):  # there is no way back if the cluster keeps no trash
             await client.at(moment).folders.exists(name)
             tally.undo = undo_line(options, name, moment)
-            nodes = await client.operator.nodes()
-            if any(node.state is NodeState.ALIVE and node.fullness >= Fullness.YIELDING for node in nodes):
-                tally.undo_warning = "a disk is nearly full, so the trash may erase these files within seconds"
+            tally.may_undo_end = may_end

@@ -29,6 +29,12 @@ DELETED = "deleted"
 GO_ON = "run the same command again with --skip-same to continue"
 
 
+def warn_of_short_undo(as_json: bool) -> None:
+    """Follows a line that undoes a change, if the trash ends early."""
+    message = "the disks are nearly full, so the trash may erase the former files within seconds"
+    print_error(0, message, "undo it at once if it was a mistake", as_json)
+
+
 class Tally:
     """What became of the files so far; each failure is told at once.
 
@@ -41,7 +47,7 @@ class Tally:
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
         self.undo = ""  # the command that undoes it
-        self.undo_warning = ""  # why that may soon stop working
+        self.may_undo_end = False  # that command may soon stop working
         self._moved = 0
         self._hint = ""
         self._as_json, self._bar = as_json, bar
@@ -103,8 +109,8 @@ class Tally:
                 print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
             if self.undo:
                 print(f"  to undo this: {printable(self.undo)}")
-        if self.undo_warning:
-            print_error(0, self.undo_warning, "undo it at once if it was a mistake", self._as_json)
+        if self.may_undo_end:
+            warn_of_short_undo(self._as_json)
         return self.code()
 
     def code(self) -> int:

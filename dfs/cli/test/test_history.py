@@ -98,13 +98,20 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.contents(), {"q/d": b"d"})
 
     def test_printed_line_on_full_disks(self):
-        """The trash ends early there, so the line comes with a warning."""
+        """The line comes with a warning once too few disks have room for a new file, because the trash then ends."""
+        self.cluster.run(self.fs.folders.set_redundancy("", "2"))
+        *disks, second, _ = (node.host.disk for node in self.cluster.chunks.values())
+        for disk in disks:
+            disk.fill(MARKS.trash)
+        self.wait(3)
         self.assertIn("to undo this", self.dfs("rm -r q"))
         self.assertEqual(self.err, "")
-        next(iter(self.cluster.chunks.values())).host.disk.fill(MARKS.trash)
+        second.fill(MARKS.trash)
         self.wait(3)
-        self.assertIn("to undo this", self.dfs("rm -r p"))
-        self.assertIn("the trash may erase these files within seconds", self.err)
+        undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
+        self.assertIn("the trash may erase the former files within seconds", self.err)
+        self.dfs(f"{undo} --yes")
+        self.assertIn("the trash may erase the former files within seconds", self.err)
 
     def test_asks(self):
         """It shows what it would do, changes nothing without a yes, and deletes new files only with --delete."""
