@@ -34,7 +34,7 @@ MAX_WAITING = 10_000  # reads
 BUSY = 30  # reads and log entries a second, from which the tables count as busy
 SAMPLE = 0.15  # seconds over which they are counted at least
 BUSY_REST = 20  # of a routine job while the tables are busy, as a multiple of the time that it has just worked
-LONGEST_REST = 10.0  # seconds
+LONGEST_REST = 1.0  # seconds, so that a job still gets on where its reads wait in a long queue
 
 Answer = TypeVar("Answer")
 Result = TypeVar("Result")

@@ -47,6 +47,8 @@ SLICE_TIME = 0.05
 """Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
 REST = 3
 """How many times as long as a slice took the scrub rests after it, unless busy tables ask for more."""
+LEAST_RATE = 1000
+"""Records a second, below which the scrub does not slow down for clients.  A pass must end within its period."""
 SAVE_INTERVAL = 10.0
 
 
@@ -175,8 +177,9 @@ class OwnTables:
             if not self._ticker.running:
                 return
             took = clock.seconds() - begun
+            longest = 0.0 if self._has_aside else self._limit / LEAST_RATE - took  # an alarm waits for that pass
+            for_clients = min(self._database.rest_after(took), longest)
             self._limit = max(FEWEST, self._limit // 2) if took > SLICE_TIME else min(MOST, 2 * self._limit)
-            for_clients = 0.0 if self._has_aside else self._database.rest_after(took)  # an alarm waits for that pass
             rest = min(max(SLICE_TIME, REST * took, for_clients), SAVE_INTERVAL)
             rested: Deferred[None] = Deferred()
             self._resting = clock.callLater(rest, rested.callback, None)

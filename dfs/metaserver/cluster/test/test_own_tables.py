@@ -1,7 +1,7 @@
 """The pace of the scrub of the tables.  What it finds is tested by the scenarios of S80."""
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import LoopingCall
+from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster import own_tables
@@ -11,23 +11,39 @@ from dfs.simulation.world.host import World
 
 
 class PaceTests(SynchronousTestCase):
-    def test_clients_come_first(self):
-        """The scrub goes on beside busy clients, but at a small part of its speed."""
+    def rates(self, slice_seconds):
+        """The records a second of a pass without end, beside a quiet client and beside a busy one."""
         self.patch(own_tables, "FIRST_SCRUB", 0.0)
-        self.patch(own_tables, "SLICE_TIME", 0.0)
-        world, slices, counts = World(1), [], []
+        world, slices, rates = World(1), [], []
         cluster = SimulatedCluster(world, ClusterSettings(meta_nodes=1))
         cluster.start()
         cluster.run(cluster.wait_ready())
-        services = cluster.leader().program._service.services
-        services.machine.scrub_next, services.machine.scrub.ended = slices.append, 0
+        server = cluster.leader().program
+        services, lane = server._service.services, server._own_tables._lane
+        reactor, run = services.runtime.reactor, lane.run
+
+        def slowly(function, *arguments):
+            if function == server._own_tables._slice:
+                return deferLater(reactor, slice_seconds, run, function, *arguments)
+            return run(function, *arguments)
+
+        lane.run, services.machine.scrub_next, services.machine.scrub.ended = slowly, slices.append, 0
         reading = LoopingCall(lambda: Deferred.fromCoroutine(services.database.read(queries.head)))
-        reading.clock = services.runtime.reactor
+        reading.clock = reactor
         for interval in (0.1, 0.01):
             reading.start(interval)
-            world.run(2.0)
-            slices.clear()
             world.run(3.0)
+            slices.clear()
+            world.run(10.0)
             reading.stop()
-            counts.append(len(slices))
-        self.assertTrue(0 < 3 * counts[1] < counts[0], counts)
+            rates.append(sum(slices) / 10)
+        return rates
+
+    def test_clients_come_first(self):
+        quiet, busy = self.rates(0.02)
+        self.assertApproximates(busy / quiet, 0.2, 0.05)
+
+    def test_slow_tables(self):
+        """A scrub that crawls already is not slowed further, or its pass would never end."""
+        quiet, busy = self.rates(0.1)
+        self.assertApproximates(busy / quiet, 1.0, 0.1)
