@@ -39,12 +39,12 @@ class Probes:
         self._services = services
         self._lock = Lock()
         self._word, self._looked = "", float("-inf")
-        self._spares_a_machine = False
+        self._spares_a_machine = self._has_counted = False
 
     async def respond(self, request: Request) -> Response:
         word = "ok"
         if request.path in READY:
-            await locked(self._lock, self._look)
+            await locked(self._lock, lambda: self._look(counts=bool(request.raw_query)))
             word = self._word
         elif request.path == STARTED and not await self._is_prepared():
             word = "unavailable"
@@ -53,22 +53,23 @@ class Probes:
         headers = {"Content-Type": "text/plain", "Cache-Control": "no-store"}
         return Response(STATUS.get(word, 200), headers, f"{word}\n".encode())
 
-    async def _look(self) -> None:
+    async def _look(self, counts: bool) -> None:
+        """Whether a machine may stop depends on the files, so that question asks for a new count of them."""
         reactor = self._services.runtime.reactor
-        if reactor.seconds() - self._looked >= FRESH:
+        if reactor.seconds() - self._looked >= FRESH or (counts and not self._has_counted):
             try:
-                self._word = await within(self._services, WAIT, self._judge())
+                self._word = await within(self._services, WAIT, self._judge(counts))
             except DFSError:
                 self._word = "unavailable"
-            self._looked = reactor.seconds()
+            self._looked, self._has_counted = reactor.seconds(), counts
 
     async def _is_prepared(self) -> bool:
         path = self._services.config.ready_file
         return not path or await self._services.runtime.threads.run(_has_content, path)
 
-    async def _judge(self) -> str:
+    async def _judge(self, counts: bool) -> str:
         if not await self._is_prepared():
             return "unavailable"
-        health = await self._services.health(counts=False)
+        health = await self._services.health(counts)
         self._spares_a_machine = health.survives is not None and health.survives.without_pause.machines > 0
         return "unavailable" if not health.is_serving else "degraded" if health.problems else "ok"

@@ -9,6 +9,8 @@ from botocore.exceptions import ClientError
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
 from dfs.gateway.test.test_parsers import statement
+from dfs.metaserver.leader import census
+from dfs.metaserver.tables import census as census_pages
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.protocol.messages import Right, Rule
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
@@ -62,6 +64,18 @@ class LeaderTests(PublicCase):
         next(node for node in self.cluster.meta.values() if node is not self.cluster.leader()).kill()
         self.cluster.world.clock.advance(15)
         self.assertEqual(self.status(probe), [412])
+
+    def test_maintenance_counts_anew(self):
+        """It follows the files also in a cluster that is too large to be counted for every other probe."""
+        self.patch(census, "PAGES", 1)
+        self.patch(census_pages, "PAGE", 2)
+        probe = "GET /minio/health/cluster?maintenance=true"
+        self.cluster.world.clock.advance(5)
+        self.wait(self.fs.monitor.health())
+        self.assertEqual(self.status(probe), [200])
+        self.wait(self.fs.upload(b"x", "box/single", replication=1))
+        self.cluster.world.clock.advance(5)
+        self.assertEqual(self.status("GET /health", probe), [200, 412])
 
 
 class PublicTests(PublicCase):
