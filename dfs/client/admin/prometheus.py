@@ -143,6 +143,7 @@ def _health(health: Health) -> Iterable[Family]:
         machines = tuple(({"by": by}, losses.machines) for by, losses in kinds.items())
         yield Family("survived_disks", "How many more lost disks are survived.", disks)
         yield Family("survived_machines", "How many more lost machines are survived.", machines)
+        yield one("survived_age_seconds", "The age of that count; 0 if no file has changed since.", health.counted_ago)
 
 
 def _members(members: Iterable[Mapping[str, Any]]) -> Iterable[Family]:
