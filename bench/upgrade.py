@@ -140,7 +140,8 @@ class Machine(ServeCluster):
         status = self.status()
         voters = {each["address"].split(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")}
         disks = [each for each in status["chunk_servers"] if each["state"] == "alive"]
-        return len(voters) == len(status["meta"]) == 3 and len(disks) == 6 and not status["debt"]["chunks"]
+        is_healed = not status["debt"]["chunks"] and not (status.get("healing") or {}).get("counting")
+        return len(voters) == len(status["meta"]) == 3 and len(disks) == 6 and is_healed
 
 
 def refusals(machine: Machine, keys: tuple[str, str]) -> list[str]:
@@ -167,10 +168,14 @@ def check(upgraded: list[Machine], keys: tuple[str, str], version: str) -> None:
         raise RuntimeError(f"expected {expected} refusals that advise an upgrade")
 
 
+def version_of(wheel: str) -> str:
+    return os.path.basename(wheel).split("-")[1]
+
+
 def upgrade(machines: list[Machine], wheel: str) -> None:
     first, urls, stop = machines[0], [each.url for each in machines], threading.Event()
     login = first.document("login", "--s3", data=b"")
-    keys, version = (login["access_key_id"], login["secret_access_key"]), os.path.basename(wheel).split("-")[1]
+    keys, version = (login["access_key_id"], login["secret_access_key"]), version_of(wheel)
     clients = [Traffic(urls, keys, number) for number in range(len(machines))]
     for client, scheme in zip(clients, ("4+2", "3", "4+2"), strict=True):
         first.dfs("redundancy", client.bucket, scheme, "--yes")
@@ -212,6 +217,8 @@ def main() -> None:
     parser.add_argument("older", type=os.path.abspath, help="the wheel of a release that has `dfs serve`")
     parser.add_argument("newer", type=os.path.abspath, help="the wheel to upgrade to")
     options = parser.parse_args()
+    if version_of(options.older) == version_of(options.newer):
+        parser.error("both wheels have the same version, so pip would not upgrade; raise that of the newer one")
     with Machine(1) as first, Machine(2) as second, Machine(3) as third:
         machines = [first, second, third]
         for machine in machines:
