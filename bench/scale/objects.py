@@ -25,6 +25,7 @@ from collections import defaultdict
 from contextlib import ExitStack, closing
 from html import unescape
 from http.client import HTTPConnection
+from math import inf
 from pathlib import Path
 from random import Random
 from statistics import median
@@ -130,14 +131,15 @@ class Store:
             self.figures[row].append(value)
 
     def _wait_until_calm(self) -> float:
-        """A start is followed by work, such as inventories, and a backup that is due.  Returns when that had ended."""
+        """A start is followed by work, such as inventories, and a backup that is due.  Returns when that had ended, or
+        infinity if it goes on.  The rates are then measured beside it."""
         end = time.monotonic() + PATIENCE
         while (now := time.monotonic()) < end:
             before = self.side.cpu_seconds()
             pause(CALM_FOR)
-            if self.side.cpu_seconds() - before < CALM * CALM_FOR:
-                break
-        return now
+            if 0 <= self.side.cpu_seconds() - before < CALM * CALM_FOR:  # a process that ends takes its time along
+                return now
+        return inf
 
     def _list(self, expected: int, tag: bytes, **asked: str) -> float:
         """The seconds for all pages, without those for signing.  Raises RuntimeError if a name is missing."""
