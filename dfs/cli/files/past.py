@@ -107,12 +107,12 @@ def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str
 
 
 async def may_trash_end(client: Client) -> bool:
-    """Whether fewer disks have room than a new file needs.  The trash then ends early."""
+    """Whether fewer disks have room than a new file has copies at first.  The trash then ends early."""
     with suppress(DFSError):  # the answer only adds a warning
         alive = [node for node in await client.operator.nodes() if node.state is NodeState.ALIVE]
         if short := sum(node.fullness >= Fullness.YIELDING for node in alive):
             policy = (await client.folders.redundancy("")).policy
-            return len(alive) - short < (policy.scheme.pieces if policy else DEFAULT_COPIES)
+            return len(alive) - short < (policy.scheme.written_copies if policy else DEFAULT_COPIES)
     return False
 
 
