@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Coroutine
+from typing import Any
 
 from dfs.client.concurrency import locked
 from dfs.client.errors import DFSError
@@ -17,6 +19,7 @@ READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", 
 MAINTENANCE = "/minio/health/cluster", "maintenance=true"  # `mc ready --maintenance`: may a machine be stopped?
 FRESH = 1.0  # seconds for which all callers share one look at the cluster
 WAIT = 3.0
+COUNT_WAIT = 1.5  # for which the leader may hold back its answer while it counts
 STATUS = {"unavailable": 503, "needed": 412}
 
 
@@ -34,42 +37,55 @@ def _has_content(path: str) -> bool:
         return False
 
 
-class Probes:
-    def __init__(self, services: Services) -> None:
-        self._services = services
+class _SharedLook:
+    """One look at the cluster, whose word all callers get for a moment."""
+
+    def __init__(self, services: Services, wait: float, judge: Callable[[], Coroutine[Any, Any, str]]) -> None:
+        self._services, self._wait, self._judge = services, wait, judge
         self._lock = Lock()
         self._word, self._looked = "", float("-inf")
-        self._spares_a_machine = self._has_counted = False
+
+    async def word(self) -> str:
+        await locked(self._lock, self._look)
+        return self._word
+
+    async def _look(self) -> None:
+        reactor = self._services.runtime.reactor
+        if reactor.seconds() - self._looked >= FRESH:
+            try:
+                self._word = await within(self._services, self._wait, self._judge())
+            except DFSError:
+                self._word = "unavailable"
+            self._looked = reactor.seconds()
+
+
+class Probes:
+    """Whether a machine may stop depends on a new count of the files.  The other probes do not wait for that."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._ready = _SharedLook(services, WAIT, lambda: self._judge(for_maintenance=False))
+        self._maintenance = _SharedLook(services, WAIT + COUNT_WAIT, lambda: self._judge(for_maintenance=True))
 
     async def respond(self, request: Request) -> Response:
         word = "ok"
         if request.path in READY:
-            await locked(self._lock, lambda: self._look(counts=bool(request.raw_query)))
-            word = self._word
+            word = await (self._maintenance if request.raw_query else self._ready).word()
         elif request.path == STARTED and not await self._is_prepared():
             word = "unavailable"
-        if request.raw_query and word != "unavailable" and not self._spares_a_machine:
-            word = "needed"
         headers = {"Content-Type": "text/plain", "Cache-Control": "no-store"}
         return Response(STATUS.get(word, 200), headers, f"{word}\n".encode())
-
-    async def _look(self, counts: bool) -> None:
-        """Whether a machine may stop depends on the files, so that question asks for a new count of them."""
-        reactor = self._services.runtime.reactor
-        if reactor.seconds() - self._looked >= FRESH or (counts and not self._has_counted):
-            try:
-                self._word = await within(self._services, WAIT, self._judge(counts))
-            except DFSError:
-                self._word = "unavailable"
-            self._looked, self._has_counted = reactor.seconds(), counts
 
     async def _is_prepared(self) -> bool:
         path = self._services.config.ready_file
         return not path or await self._services.runtime.threads.run(_has_content, path)
 
-    async def _judge(self, counts: bool) -> str:
+    async def _judge(self, for_maintenance: bool) -> str:
         if not await self._is_prepared():
             return "unavailable"
-        health = await self._services.health(counts)
-        self._spares_a_machine = health.survives is not None and health.survives.without_pause.machines > 0
-        return "unavailable" if not health.is_serving else "degraded" if health.problems else "ok"
+        health = await self._services.health(counts=for_maintenance)
+        if not health.is_serving:
+            return "unavailable"
+        if for_maintenance and not (health.survives and health.survives.without_pause.machines > 0):
+            return "needed"
+        return "degraded" if health.problems else "ok"

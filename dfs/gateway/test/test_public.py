@@ -77,6 +77,17 @@ class LeaderTests(PublicCase):
         self.cluster.world.clock.advance(5)
         self.assertEqual(self.status("GET /health", probe), [200, 412])
 
+    def test_maintenance_delays_no_other_probe(self):
+        """A load balancer gets its answer while the files are counted."""
+        self.patch(census, "count_page", lambda *_: (census_pages.Page(), b"more"))
+        self.patch(census, "PAGES", 1)
+        clock = self.cluster.world.clock
+        self.begin("GET", "/minio/health/cluster?maintenance=true", b"", {})
+        clock.advance(0.2)
+        began = clock.now
+        self.assertEqual(self.status("GET /health"), [200])
+        self.assertLess(clock.now - began, 0.5)
+
 
 class PublicTests(PublicCase):
     def test_download(self):
