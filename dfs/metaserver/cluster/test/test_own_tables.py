@@ -40,6 +40,7 @@ class PaceTests(SynchronousTestCase):
         return rates
 
     def test_clients_come_first(self):
+        """Beside busy clients the scrub takes a twentieth of the time, and not a quarter."""
         quiet, busy = self.rates(0.02)
         self.assertApproximates(busy / quiet, 0.2, 0.05)
 
