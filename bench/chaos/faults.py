@@ -203,8 +203,14 @@ class Faults:
         before = set(folder.glob("quarantine/*"))
         self._say(f"  {sum(flip_bits(path, self._bits) for path in files)} bits on {disk.path.name}")
         self._meanwhile()
-        cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "")
+        self._repair()
+        cluster.wait_until_whole()  # the disk may count as dead, with its pieces replaced: then nothing has read them
+        self._repair()
         return any("corrupt" in path.name for path in set(folder.glob("quarantine/*")) - before)
+
+    def _repair(self) -> None:
+        cluster = self._cluster
+        cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "")
 
     def _store_lasting_file(self, folder: Path) -> list[Path]:
         """The clients may delete all else before its damage is noticed.  Returns the new pieces in the folder."""
