@@ -48,8 +48,13 @@ from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, Description
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Semaphore
 
 _log = Logger()
+
+READ_BACKS = 2
+"""Healed replicas that are read back at once.  Dozens are synced together.  Their reads would take all threads from the
+clients, and the last would wait so long that a healthy disk is reported as in trouble."""
 
 
 @frozen
@@ -90,6 +95,7 @@ class ChunkStore:
         self.hashes: Hashes = Hashes(self.disk, self.index, self.damage)
         self._new_files = GroupSync[NewFile](self._publish_all, self.disk.translate)
         self.healed = Gathering(runtime.reactor, (self._new_files, self.packed.groups))
+        self._read_backs = Semaphore(READ_BACKS)
 
     # ---- start ----------------------------------------------------------------------------------
 
@@ -321,6 +327,10 @@ class ChunkStore:
             if good is None:
                 raise
             return good
+
+    def read_back(self, ref: ChunkRef) -> Deferred[Footer]:
+        """Verify a replica that was just healed, when its turn comes.  Fails as :meth:`verify`."""
+        return self._read_backs.run(self.verify, ref)
 
     def _check_listed(self, ref: ChunkRef) -> None:
         if self.index.get(ref) is None:

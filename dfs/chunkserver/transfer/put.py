@@ -259,7 +259,7 @@ class ChunkPayload:
                 batch, _ = await blocks.read()  # so a put holds no bytes while it waits for others
             held = await store.healed.with_others(lambda: self._writing.finish((), *self._end))
             if self.request.grant.evidence != REPLACES_LOST or store.damage.is_sampled():  # others may go on our word
-                await store.verify(self.ref)
+                await store.read_back(self.ref)
             return [held]
         except Exception:
             await self._writing.abort()

@@ -10,7 +10,8 @@ from zope.interface import implementer
 
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.store import damage, saved
-from dfs.chunkserver.store.gathering import LONGEST, QUIET
+from dfs.chunkserver.store.gathering import LONGEST, MOST, QUIET
+from dfs.chunkserver.store.store import READ_BACKS
 from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import InlineThreads, sha256_of
 from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref
@@ -126,3 +127,16 @@ class GatheringTests(PackedCase):
         self.assertEqual(sum(check.is_sampled() for _ in range(3 * damage.SAMPLE)), 3)
         check.corrupt = 1
         self.assertTrue(all(check.is_sampled() for _ in range(damage.SAMPLE)))
+
+    def test_read_backs_take_turns(self) -> None:
+        """A slow disk that reads back a whole group is not blamed for it, and most threads stay free."""
+        self.store = self.start(threads := InlineThreads())
+        self.put(*range(1, MOST + 1))
+        threads.held = True
+        reads = [self.store.read_back(ref(file_id)) for file_id in range(1, MOST + 1)]
+        for _ in reads:
+            self.assertIn(len(threads.waiting), range(1, READ_BACKS + 1))
+            self.clock.advance(1.0)
+            self.assertEqual(self.store.damage.trouble, "")
+            threads.waiting.pop(0)()
+        self.assertEqual([self.successResultOf(each).ref.file_id for each in reads], list(range(1, MOST + 1)))
