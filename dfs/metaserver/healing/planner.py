@@ -61,7 +61,6 @@ from dfs.protocol.values import NodeState
 MAX_BACKLOG = 32_768
 MAX_LOOKS = 10_000
 STREAMS_PER_NODE = 2
-AHEAD = 4  # jobs for each stream of a node: a job waits for a heartbeat of its source, and the stream should not
 MAX_CANDIDATES = 1_000  # chunks of one urgency looked at by one call of plan
 RECOUNT_SECONDS = 3600.0  # between two counts of the lost chunks, of which files may have ended
 REBALANCE_SECONDS = 5.0  # between two scans of overfull nodes

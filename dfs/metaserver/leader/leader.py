@@ -26,10 +26,10 @@ from dfs.metaserver.healing.balance import Balance, Load
 from dfs.metaserver.healing.choice import LOST
 from dfs.metaserver.healing.collector import Collector
 from dfs.metaserver.healing.drains import Removals
-from dfs.metaserver.healing.planner import AHEAD, Planner
+from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.stale import StaleReplicas
-from dfs.metaserver.healing.streams import MOST_STREAMS
+from dfs.metaserver.healing.streams import MOST_STREAMS, first_streams
 from dfs.metaserver.healing.trimmer import Trimmer
 from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
@@ -101,7 +101,7 @@ class Leader:
         self.activity = Activity()
         self.inventories = InventoryTurns()
         self.rate_limit = RateLimit(config.node_move_rate, config.move_rate)
-        streams = config.repair_streams * AHEAD
+        streams = first_streams(config.repair_streams)
         first, extra = first_job(term, JobKind.COPY), max(0, MOST_STREAMS - streams)
         self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
         self.trims = Trimmer(first_job(term, JobKind.TRIM))

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
-from dfs.metaserver.healing.streams import QUICK, Streams
+from dfs.metaserver.healing.streams import QUICK, Streams, first_streams
 
 CHUNK: Any = SimpleNamespace(length=1, nodes=(1,))
 TARGET: Any = SimpleNamespace(number=2, clients=0)
@@ -41,3 +41,7 @@ class StreamsTests(SynchronousTestCase):
         """A node that serves clients takes part in half as many copies, however quick they are."""
         counts = [self.round_of(QUICK, SimpleNamespace(number=2, clients=1)) for _ in range(50)]
         self.assertEqual(counts[-1], 24)
+
+    def test_room_for_clients(self) -> None:
+        """Copies take at most 48 of a server's 64 writes, unless the setting itself asks for more."""
+        self.assertEqual([first_streams(each) for each in (1, 2, 12, 16, 48, 60)], [4, 8, 48, 48, 48, 60])
