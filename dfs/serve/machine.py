@@ -106,7 +106,7 @@ class Machine:
     :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
     :ivar served_epoch: the latest that this machine remembers, whatever its disks say.
     :ivar peer_members: the addresses that the peers have just given for their members, by name.
-    :ivar has_foreign_peer: one of the peers has just said that it belongs to another cluster.
+    :ivar has_foreign_peer: a peer has just said that it belongs to another cluster; None until they are asked.
     :param tell: gets a sentence when the state of a disk changes.
     """
 
@@ -122,7 +122,7 @@ class Machine:
         self.key = b""
         self.notes = Notes()
         self.peer_members: Mapping[str, str] = {}
-        self.has_foreign_peer = False
+        self.has_foreign_peer: bool | None = None if options.peers else False
         self.recoveries_followed = self.served_epoch = 0
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK

@@ -147,7 +147,7 @@ class Service:
         """With peers the own members must have caught up, and those of replaced disks must have their successors.
         A new cluster stores nothing before it has spread."""
         machine = self._machine
-        if machine.has_foreign_peer:  # a load balancer would spread the files over two clusters
+        if machine.has_foreign_peer is not False:  # a load balancer would spread the files over two clusters
             return False
         if machine.options.peers and self._age() < PEERS_TIMEOUT:
             own = {record.member for disk, record in machine.in_use() if not disk.problem}

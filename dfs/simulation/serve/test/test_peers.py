@@ -8,6 +8,7 @@ from dfs.protocol.errors import BadRequest, Forbidden
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import AskPeer, GetStatus
 from dfs.protocol.values import Purpose, Role
+from dfs.serve import peers
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.host import World
@@ -99,17 +100,19 @@ class PeerTests(SynchronousTestCase):
         self.assertIn("this one too", second.told[-1])
 
     def test_two_clusters(self):
-        """A machine does not become ready while a peer has another cluster."""
+        """A machine does not become ready while a peer has another cluster, also if a silent one delays the answers."""
         first, second, third = self.pods
         first.peers, second.peers = (first.host.ip,), (second.host.ip,)
         self.start(first, second)
         self.world.run_until(lambda: first.is_announced and second.is_announced)
         second.peers = third.peers
+        self.patch(peers, "PATIENCE", 10.0)  # longer than a start takes
+        third.cut_power()
         second.start()
         self.world.run(15)
         self.assertFalse(second.is_announced)
         first.kill()
-        self.world.run_until(lambda: second.is_announced, 15)
+        self.world.run_until(lambda: second.is_announced, 25)
 
     def test_grow(self):
         """One machine becomes three and then five.  New ones wait for the old ones, also where they are most."""
