@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from attrs import evolve
 from prometheus_client.parser import text_string_to_metric_families
 from twisted.internet.address import IPv4Address
 from twisted.internet.defer import Deferred
@@ -54,6 +55,18 @@ class ExpositionTests(SynchronousTestCase):
             self.assertEqual(found["dfs_chunk_server_free_bytes", *where], server["free"])
             self.assertEqual(found["dfs_chunk_server_state", *where, "alive"], 1)
             self.assertEqual(found["dfs_chunk_server_state", *where, "dead"], 0)
+
+    def test_age_of_the_count(self) -> None:
+        """What is survived comes with the age of the count that it rests on, in seconds."""
+        cluster = SimulatedCluster(World(1))
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        client = cluster.run(cluster.client().enter())
+        cluster.run(client.upload(b"text", "box/a"))
+        snapshot = cluster.run(client.monitor.snapshot())
+        self.assertEqual(read(exposition(snapshot))["dfs_survived_age_seconds",], 0)
+        snapshot.health = evolve(snapshot.health, census=evolve(snapshot.health.census, age_ms=90_500))
+        self.assertEqual(read(exposition(snapshot))["dfs_survived_age_seconds",], 90.5)
 
     def test_still_counting(self) -> None:
         """A new leader does not know yet what is short: a figure of 0 would end an alert."""
