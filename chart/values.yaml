@@ -34,7 +34,7 @@ clusterDomain: cluster.local
 resources:
   requests:
     cpu: 250m
-    memory: 512Mi
+    memory: 1Gi  # the transfers of a busy gateway alone may hold 512 MiB
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 900

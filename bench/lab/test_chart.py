@@ -97,6 +97,14 @@ class ApiServerTests(ChartCase):
         self.assertEqual(budget, {"maxUnavailable": 1, "selector": spec["selector"]})
         self.assertEqual(spec["template"]["metadata"]["annotations"], {"dfs/peers": "3"})
         pod, claims = spec["template"]["spec"], [each["metadata"]["name"] for each in spec["volumeClaimTemplates"]]
+        (container,), (apart,) = pod["containers"], *pod["affinity"]["podAntiAffinity"].values()
+        self.assertEqual(container["env"], [{"name": "DFS_TRASH", "value": "30d"}])
+        self.assertIn("--domain=s3.test", container["args"])
+        self.assertEqual(apart, {"labelSelector": spec["selector"], "topologyKey": "kubernetes.io/hostname"})
+        service = json.loads(self.call("/api/v1/namespaces/s3/services/dfs"))["spec"]
+        self.assertEqual(service["selector"], spec["template"]["metadata"]["labels"])
+        ports = {each["name"]: each["containerPort"] for each in container["ports"]}
+        self.assertEqual([ports[each["targetPort"]] for each in service["ports"]], [9000, 9443])
         pod["volumes"] += [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in claims]
         self.call("/api/v1/namespaces/s3/pods", {"metadata": {"name": "dfs-0"}, "spec": pod})
 
@@ -160,6 +168,13 @@ class PodTests(ChartCase):
             return connection.getresponse().status == 200
         return False
 
+    def health_check(self, pod: int) -> str:
+        """What the health check of the image prints."""
+        check = [ROOT / "tools" / "container-mc.sh", "ready", "local"]
+        environment = self.environment | {"DFS_ADDRESS": self.addresses[pod]}
+        done = subprocess.run(check, env=environment, capture_output=True, text=True, check=False)
+        return done.stderr if done.returncode else done.stdout
+
     def compare(self) -> None:
         """Once the pods are ready, each stores a file, and each reads all files."""
         self.until(lambda: all(self.passes(pod, "readinessProbe") for pod in self.pods), "readiness", PATIENCE)
@@ -196,7 +211,10 @@ class PodTests(ChartCase):
             self.create(pod, 20 + pod)
             self.compare()
 
-        self.delete(0, 1, 2)
+        self.delete(0, 1)
+        self.until(lambda: "error: 503" in self.health_check(2), "the failure of the last pod's health check")
+        self.assertEqual((self.passes(2, "readinessProbe"), self.passes(2, "livenessProbe")), (False, True))
+        self.delete(2)
         self.volumes[0] = self.claim("empty")
         self.create(0, 21)
         self.until(lambda: "waiting for the peers" in self.pods[0].errors, "the wait of pod 0")

@@ -79,7 +79,7 @@ class ImageTests(ServeCase):
         folders = ("etc", "home", "opt", "root", "tmp", "usr", "var")
         mounts = [f"--volume={self.root}/{name}:/{name}:ro" for name in folders]
         mounts += [f"--volume={path}:{inside}" for inside, path in (fresh | volumes).items()]
-        variables = [f"--env={each}" for each in (*MINIO, f"DFS_ADDRESS={self.address(1)}", "DFS_HTTPS=off")]
+        variables = [f"--env={each}" for each in (*MINIO, f"DFS_ADDRESS={self.address(1)}")]
         run = [*private, "buildah", *STORE, "run", "--isolation=chroot"]
         self.inside = [*run, *mounts, *variables, *flags, self.container, "--"]
 
