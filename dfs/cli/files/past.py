@@ -16,7 +16,7 @@ from dfs.cli.files.find import is_file, is_folder
 from dfs.cli.files.tally import DELETED, Tally, warn_of_short_undo
 from dfs.cli.output import print_error, printable
 from dfs.client.api import Client
-from dfs.client.errors import BadTime, DFSError, PermissionDenied
+from dfs.client.errors import BadTime, DFSError, HistoryGone, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
 from dfs.client.times import show_time
 from dfs.disk.marks import Fullness
@@ -132,7 +132,10 @@ async def undoable(client: Client, options: argparse.Namespace, name: str, tally
                 warn_of_short_undo(options.json)
         raise
     if moment and (tally.counts["files"] or tally.counts[DELETED]):
-        with suppress(DFSError):  # there is no way back if the cluster keeps no trash
-            await client.at(moment).folders.exists(name)
-            tally.undo = undo_line(options, name, moment)
-            tally.may_undo_end = may_end
+        with suppress(DFSError):  # the change is done, whether or not the way back is known
+            try:
+                await client.at(moment).folders.exists(name)
+            except HistoryGone:  # the cluster keeps no trash, or full disks have begun to end it
+                tally.may_undo_end = may_end or await may_trash_end(client)
+            else:
+                tally.undo, tally.may_undo_end = undo_line(options, name, moment), may_end

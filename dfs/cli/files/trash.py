@@ -12,20 +12,23 @@ from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import under
 from dfs.protocol.messages import TrashedFile
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
-EMPTY = "no deleted file can be restored; DFS_TRASH of the metadata servers says how long they are kept"
+EMPTY = "the trash has no file for you to restore"
 
 
 async def trash(client: Client, options: argparse.Namespace) -> int:
     """`dfs trash list` and `dfs trash restore`."""
     if options.action == "list":
         return await show(client, options.json)
-    info = await client.restore((await newest(client, options.name)).info.file_id, options.to or "")
+    try:
+        info = await client.restore((await newest(client, options.name)).info.file_id, options.to or "")
+    except FileExists as error:
+        raise FileExists(error.message, "restore it under another name, with --to NAME") from error
     if options.json:
         print_json({"name": info.name, "file_id": info.file_id})
     else:

@@ -56,7 +56,7 @@ async def _differences(client: Client, scope: str, before: Moment, after: Moment
     if none and scope and is_folder and not await client.folders.exists(scope):
         if not await client.at(before).folders.exists(scope):
             when = show_time(before.wall_ms)
-            hint = "check the name, or choose a time before its deletion, which `dfs trash list` shows"
+            hint = "check the name, or choose a time before its deletion; `dfs trash list` shows what was deleted"
             raise FileNotFound(f"there is no {scope[:-1]!r} now, and none is kept from {when}", hint)
 
 

@@ -18,8 +18,10 @@ from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
+from dfs.client.trees import Trees
+from dfs.disk.marks import marks_of
 from dfs.metaserver.tables import history
-from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.errors import FileExists, UnknownRequest
 from dfs.protocol.messages import Right, Survey
 from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
@@ -112,6 +114,30 @@ class UndoTests(HistoryCase):
         self.assertIn("the trash may erase the former files within seconds", self.err)
         self.dfs(f"{undo} --yes")
         self.assertIn("the trash may erase the former files within seconds", self.err)
+
+    def test_trash_ends_during_the_delete(self):
+        """Where full disks have erased a file before the command ends, it says so and prints no undo."""
+        self.put("p/large", bytes(1 << 20))
+        for node in self.cluster.chunks.values():
+            node.host.disk.fill(marks_of(node.host.disk.capacity).trash - (1 << 18))
+        self.wait(3)
+        delete = Trees.delete
+
+        async def slowly(*words, **options):
+            await delete(*words, **options)
+            await self.cluster.sleep(20)
+
+        self.patch(Trees, "delete", slowly)
+        self.assertNotIn("to undo this", self.dfs("rm -r p"))
+        self.assertIn("some of the former files are erased for good already", self.err)
+
+    def test_restore_to_a_taken_name(self):
+        """The refusal names the flag that helps."""
+        self.put("p/a", b"newer")
+        self.dfs("trash restore p/a", FileExists.exit_code)
+        self.assertIn("--to NAME", self.err)
+        self.dfs("trash restore p/a --to p/older")
+        self.assertEqual(self.contents()["p/older"], b"a")
 
     def test_asks(self):
         """It shows what it would do, changes nothing without a yes, and deletes new files only with --delete."""
