@@ -136,6 +136,7 @@ async def undoable(client: Client, options: argparse.Namespace, name: str, tally
             try:
                 await client.at(moment).folders.exists(name)
             except HistoryGone:  # the cluster keeps no trash, or full disks have begun to end it
-                tally.may_undo_end = may_end or await may_trash_end(client)
+                if may_end or await may_trash_end(client):
+                    tally.undo, tally.is_undo_partial = undo_line(options, name, moment, "--partial"), True
             else:
                 tally.undo, tally.may_undo_end = undo_line(options, name, moment), may_end

@@ -47,7 +47,8 @@ class Tally:
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
         self.undo = ""  # the command that undoes it
-        self.may_undo_end = False  # that command may soon stop working; without one, it is too late already
+        self.may_undo_end = False  # that command may soon stop working
+        self.is_undo_partial = False  # some of what it would restore may have ended already
         self._moved = 0
         self._hint = ""
         self._as_json, self._bar = as_json, bar
@@ -109,11 +110,11 @@ class Tally:
                 print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
             if self.undo:
                 print(f"  to undo this: {printable(self.undo)}")
-        if self.may_undo_end and self.undo:
+        if self.may_undo_end:
             warn_of_short_undo(self._as_json)
-        elif self.may_undo_end:
-            message = "the disks are nearly full, and some of the former files are erased for good already"
-            print_error(0, message, "`dfs trash list` shows those that can still be restored", self._as_json)
+        elif self.is_undo_partial:
+            message = "the disks are nearly full, so the trash may have erased some of the former files already"
+            print_error(0, message, "if it was a mistake, undo it at once to get back the others", self._as_json)
         return self.code()
 
     def code(self) -> int:

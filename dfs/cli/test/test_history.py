@@ -19,7 +19,6 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
 from dfs.client.trees import Trees
-from dfs.disk.marks import marks_of
 from dfs.metaserver.tables import history
 from dfs.protocol.errors import FileExists, UnknownRequest
 from dfs.protocol.messages import Right, Survey
@@ -116,20 +115,24 @@ class UndoTests(HistoryCase):
         self.assertIn("the trash may erase the former files within seconds", self.err)
 
     def test_trash_ends_during_the_delete(self):
-        """Where full disks have erased a file before the command ends, it says so and prints no undo."""
-        self.put("p/large", bytes(1 << 20))
-        for node in self.cluster.chunks.values():
-            node.host.disk.fill(marks_of(node.host.disk.capacity).trash - (1 << 18))
-        self.wait(3)
+        """If a file ends on full disks before the command does, it says so, and its line restores the other files."""
         delete = Trees.delete
 
-        async def slowly(*words, **options):
+        async def delete_and_end(*words, **options):
             await delete(*words, **options)
-            await self.cluster.sleep(20)
+            for folder in ("q/", "p/sub/"):
+                await self.fs.history.empty_trash(folder)
 
-        self.patch(Trees, "delete", slowly)
-        self.assertNotIn("to undo this", self.dfs("rm -r p"))
-        self.assertIn("some of the former files are erased for good already", self.err)
+        self.patch(Trees, "delete", delete_and_end)
+        self.assertNotIn("to undo this", self.dfs("rm -r q"))
+        self.assertEqual(self.err, "")  # the disks have room
+        for node in self.cluster.chunks.values():
+            node.host.disk.fill(MARKS.trash)
+        self.wait(3)
+        undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
+        self.assertIn("the trash may have erased some of the former files already", self.err)
+        self.dfs(f"{undo} --yes")
+        self.assertEqual(self.contents(), {"p/a": b"a", "p/ab": b"ab"})
 
     def test_restore_to_a_taken_name(self):
         """The refusal names the flag that helps."""
