@@ -126,6 +126,14 @@ class JobTests(SynchronousTestCase):
         _, got = self.cluster.get(2, chunk(1), 0, len(CONTENT))
         self.assertEqual(bytes(got.content), CONTENT)
 
+    def test_copy_is_read_back_in_turn(self) -> None:
+        """The target reads a copy back through the queue that keeps a large group from taking all threads."""
+        store, read = self.cluster.servers[2].store, []
+        assert store is not None
+        read_back = store.read_back
+        self.patch(store, "read_back", lambda ref: read_back(ref).addCallback(lambda footer: read.append(footer.ref)))
+        self.assertEqual((self.order(m.JobKind.COPY).code, read), (0, [chunk(1)]))
+
     def test_corrupt_source(self) -> None:
         """A source that rotted is never copied: the job fails, the target has nothing, the source is aside (S07)."""
         path = Layout(DATA, CLUSTER).path(chunk(1))
