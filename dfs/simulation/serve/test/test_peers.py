@@ -106,13 +106,14 @@ class PeerTests(SynchronousTestCase):
         self.start(first, second)
         self.world.run_until(lambda: first.is_announced and second.is_announced)
         second.peers = third.peers
-        self.patch(peers, "PATIENCE", 10.0)  # longer than a start takes
+        slow = self.patch(peers, "PATIENCE", 10.0)  # longer than a start takes
         third.cut_power()
         second.start()
         self.world.run(15)
         self.assertFalse(second.is_announced)
+        slow.restore()
         first.kill()
-        self.world.run_until(lambda: second.is_announced, 25)
+        self.world.run_until(lambda: second.is_announced, 15)
 
     def test_grow(self):
         """One machine becomes three and then five.  New ones wait for the old ones, also where they are most."""
