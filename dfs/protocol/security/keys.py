@@ -85,13 +85,16 @@ def write_key_file(disk: IDisk, path: str, key: bytes) -> None:
     disk.sync_folder(path.rpartition("/")[0] or "/")
 
 
-def replace_file(disk: IDisk, path: str, content: bytes, prepare: Callable[[str], None] = lambda new: None) -> None:
+def replace_file(
+    disk: IDisk, path: str, content: bytes, prepare: Callable[[str], None] = lambda new: None, suffix: str = ".new"
+) -> None:
     """
     Replace a key file atomically: after a crash it has the old content or the new.
 
     :param prepare: is given the path of the new file before that takes the name.
+    :param suffix: of the new file until then.  Two programs that replace one file need different ones.
     """
-    new = f"{path}.new"
+    new = path + suffix
     if disk.exists(new):
         disk.unlink(new)
     _write_new(disk, new, content)

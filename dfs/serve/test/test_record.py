@@ -6,8 +6,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
+from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.sealing import seal
 from dfs.serve.record import DiskRecord, Notes, write_files
+from dfs.simulation.cluster.cluster import KEY_FILE, SimulatedCluster
+from dfs.simulation.world.host import World
 
 
 class ErasingTests(SynchronousTestCase):
@@ -33,3 +36,20 @@ class ErasingTests(SynchronousTestCase):
         """A backup that was made with hard links keeps its key."""
         os.link(self.key_file, self.mktemp())
         self.assertEqual(self.former_after_sealing(), b"former")
+
+
+class RotationTests(SynchronousTestCase):
+    def test_written_by_both(self):
+        """`dfs key rotate` succeeds while `dfs serve` replaces the same key file, because they share no new file."""
+        cluster = SimulatedCluster(World(1))
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        user, record = cluster.client(), DiskRecord("00", "a-1", 1, Notes())
+        folder, name = os.path.split(KEY_FILE)
+
+        def rotate(rotation):
+            rotation.prepare = lambda new: write_files(user.host.disk, folder, record, {name: b"of dfs serve"})
+            return rotation.rotate()
+
+        state = cluster.run(user.change_keys(rotate))
+        self.assertEqual(read_key_file(user.host.disk, KEY_FILE), state.ring.encode())
