@@ -20,6 +20,7 @@ from dfs.protocol.messages import SpaceSample
 
 async def main(reactor):
     async with connect(None, reactor) as fs:
+        await fs.upload(b"", "films/two")  # the leader stores samples only right after another change
         for hour, used in json.loads(sys.argv[1]):
             await fs.monitor.record_space(SpaceSample(hour, used))
 react(main)
@@ -80,6 +81,9 @@ class GrowthTests(BrowserCase):
         self.assertEqual(self.page.evaluate(POST, ["add-machine", {"folder": "/a"}]), 403)
         self.look("growth-user")
 
+    def applied(self):
+        return self.document("status")["meta"][0]["applied"]
+
     def graphs(self):
         """48 MiB in two days, and about 830 MiB left."""
         s3 = self.s3(self.url)
@@ -87,8 +91,9 @@ class GrowthTests(BrowserCase):
         s3.put_object(Bucket="films", Key="one", Body=bytes(48 << 20))
         s3.get_object(Bucket="films", Key="one", Range="bytes=0-10485759")["Body"].read()
         self.sees("figure", "48.0\xa0MiB in, 10.0\xa0MiB out")
-        now = int(time.time() // 3600)
+        now, before = int(time.time() // 3600), self.applied()
         self.python(RECORD, json.dumps([(now - 48 + hours, hours << 20) for hours in range(48)]))
+        self.until(lambda: self.applied() > before + 48, "the samples in the log")
         self.page.reload()
         self.sees("h1", re.compile(r"At this rate the disks will be full in about 5\sweeks\."))
         self.sees(".verdict", "grew by 24.0 MiB a day")
