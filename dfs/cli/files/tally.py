@@ -114,7 +114,7 @@ class Tally:
             warn_of_short_undo(self._as_json)
         elif self.is_undo_partial:
             message = "the disks are nearly full, so the trash may have erased some of the former files already"
-            print_error(0, message, "if it was a mistake, undo it at once to get back the others", self._as_json)
+            print_error(0, message, "if it was a mistake, undo it at once to get back what is left", self._as_json)
         return self.code()
 
     def code(self) -> int:
