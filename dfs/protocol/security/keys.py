@@ -98,7 +98,11 @@ def replace_file(
     if disk.exists(new):
         disk.unlink(new)
     _write_new(disk, new, content)
-    prepare(new)
+    try:
+        prepare(new)
+    except (DiskError, OSError):
+        disk.unlink(new)
+        raise
     disk.rename(new, path)
     disk.sync_folder(path.rpartition("/")[0] or "/")
 

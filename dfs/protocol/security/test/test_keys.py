@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import DiskFull, Exists
 from dfs.protocol.errors import Forbidden
-from dfs.protocol.security.keys import KeyRing, new_cluster_key, read_key_file, write_key_file
+from dfs.protocol.security.keys import KeyRing, new_cluster_key, read_key_file, replace_file, write_key_file
 from dfs.protocol.values import FileId, Generation, Grant, GrantKind
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -94,6 +94,17 @@ class KeyFileTests(SynchronousTestCase):
         self.assertRaises(DiskFull, write_key_file, self.disk, "/keys/cluster.key", KEY)
         self.disk.capacity = capacity
         write_key_file(self.disk, "/keys/cluster.key", KEY)
+        self.assertEqual(read_key_file(self.disk, "/keys/cluster.key"), KEY)
+
+    def test_replacement_that_fails(self) -> None:
+        """If the new file cannot be given to the owner of the old one, no copy of the new key stays behind."""
+
+        def refuse(new: str) -> None:
+            raise PermissionError(new)
+
+        write_key_file(self.disk, "/keys/cluster.key", KEY)
+        self.assertRaises(PermissionError, replace_file, self.disk, "/keys/cluster.key", b"new", refuse)
+        self.assertEqual(list(self.disk.list_folder("/keys")), ["cluster.key"])
         self.assertEqual(read_key_file(self.disk, "/keys/cluster.key"), KEY)
 
     def test_key_file_of_any_editor(self) -> None:
