@@ -17,14 +17,17 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from typing import Any
 
 from attrs import asdict, field, frozen
 
+from dfs.client.admin.keys import ROTATION_SUFFIX
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
+from dfs.protocol.errors import Forbidden
+from dfs.protocol.security.ring import Ring
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, member_name
 
 VERSION = 2
@@ -167,10 +170,12 @@ def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[st
     _write_new(files, first, encode(record))  # first, so that a half-made disk is recognized as ours
     for name, content in secrets.items():
         path = f"{root}/{name}"
-        with suppress(DiskError):  # what cannot be read is replaced
-            if read_file(files, path) == content:
-                continue
-        with _erasing(files, path) if not content or is_sealed(content) else nullcontext():
+        is_hidden = not content or is_sealed(content)
+        if is_hidden:
+            _erase_leftovers(files, root, name)
+        if _is_up_to_date(files, path, content):
+            continue
+        with _erasing(files, path) if is_hidden else nullcontext():
             if content:
                 _write_new(files, path, content)
                 files.rename(f"{path}.new", path)
@@ -182,6 +187,30 @@ def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[st
     for path in (copy, first):  # in this order, the copy is never the older one
         files.rename(f"{path}.new", path)
         files.sync_folder(root)
+
+
+def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
+    """Whether the file has this content, or a later step of a key rotation.
+
+    `dfs key` writes each step to the key file before `dfs serve` learns of it.
+    """
+    try:
+        if (found := read_file(files, path)) == content:
+            return True
+        theirs, ours = (Ring.decode(bytes.fromhex(text.decode())) for text in (found, content))
+    except (DiskError, ValueError, Forbidden):  # it cannot be read, or one of the two is no plain key
+        return False
+    return theirs.cluster == ours.cluster and theirs.version > ours.version
+
+
+def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
+    """Erase what `dfs serve` or `dfs key` left when it was killed while it replaced this secret."""
+    for path in filter(files.exists, (f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}")):
+        with ExitStack() as afterwards:
+            with suppress(DiskError):  # a file of root can be removed, but not opened
+                afterwards.enter_context(_erasing(files, path))
+            files.unlink(path)
+            files.sync_folder(root)
 
 
 @contextmanager

@@ -26,7 +26,7 @@ from dfs.protocol.values import Role
 from dfs.runtime.interfaces import Runtime
 
 POLL = 0.25
-SUFFIX = ".tmp"  # not ".new", with which `dfs serve` copies each step to the same key file meanwhile
+ROTATION_SUFFIX = ".tmp"  # not ".new", with which `dfs serve` may update the same key file meanwhile
 
 
 @frozen
@@ -114,7 +114,7 @@ class Rotation:
             return
         try:
             text = key_file_text(ring.encode())
-            await self._runtime.threads.run(replace_file, self._disk, self._path, text, self.prepare, SUFFIX)
+            await self._runtime.threads.run(replace_file, self._disk, self._path, text, self.prepare, ROTATION_SUFFIX)
         except (DiskError, OSError) as error:
             raise LocalFileError(f"cannot write {self._path}: {error}", "give a copy in a folder of yours") from error
         self._keys.replace(ring)
