@@ -23,7 +23,7 @@ class SlowDiskTests(slow_disks.SlowDisksCase):
     def test_spin_down(self) -> None:
         """With a long probe interval an idle cluster writes nothing.  An upload then waits for the disks to spin up,
         each in its own time, and nothing else happens."""
-        self.assertEqual([counts.writes + counts.flushes for counts in self.at_rest(65.0)], [0, 0, 0, 0])
+        self.assertEqual([(counts.writes, counts.flushes) for counts in self.at_rest(65.0)], [(0, 0)] * 4)
         for disk, seconds in zip(self.spinning, (16, 10, 12, 14), strict=True):
             disk.spin_down(seconds)
         self.client.put_object(Bucket="rest", Key="second", Body=b"2" * 300_000)

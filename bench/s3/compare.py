@@ -73,7 +73,7 @@ def measure(side: Side, bodies: Bodies, turn: int, scale: float) -> dict[str, fl
         names = [f"{BUCKET}/{turn}/{number}/{each}" for each in range(round(work.count * scale))]
         objects = {name: bodies.new(work.size) for name in names}
         for method in work.methods if objects else ():
-            os.sync()
+            os.sync()  # noqa: TID251 - no test runs this
             rates[f"{method}, {work.label}"] = rate(side, method, objects, work.at_once)
     side.settle()
     return rates

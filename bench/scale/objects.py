@@ -33,6 +33,7 @@ from statistics import median
 from botocore.config import Config
 from botocore.session import Session
 
+from bench.lab.disks import run
 from bench.s3.load import rate
 from bench.sides.minio import Minio
 from bench.sides.serve import Dfs
@@ -109,7 +110,7 @@ class Store:
 
     def measure(self, turn: int, requests: int) -> None:
         """One round.  The first is not counted for the rates, and also lists everything."""
-        os.sync()
+        run("sync", "--file-system", self.side.cluster.folder)
         began = time.monotonic()
         self.side.start_again()
         found = {START: time.monotonic() - began}
