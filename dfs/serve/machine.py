@@ -494,7 +494,7 @@ class Machine:
         for disk, _ in self.in_use():
             if disk.mended and disk.mended != self._damaged.get(disk.path):
                 self._damaged[disk.path] = disk.mended
-                self._tell(f"{' and '.join(disk.mended)} on {disk.path} was damaged, and is written anew")
+                self._tell(f"{' and '.join(disk.mended)} on {disk.path} was missing or damaged, and is written anew")
 
     def _let_go(self, disk: Disk) -> None:
         """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""

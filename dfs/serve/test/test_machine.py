@@ -208,7 +208,8 @@ class MachineTests(SynchronousTestCase):
                 self.told.clear()
                 self.start(self.a)
                 self.assertEqual(self.files(self.a), sound, name)
-                told = [] if name == "admin.login" else [f"{name} on {self.a} was damaged, and is written anew"]
+                mended = f"{name} on {self.a} was missing or damaged, and is written anew"
+                told = [] if name == "admin.login" else [mended]
                 self.assertEqual(self.told, told)
 
     def test_damage_while_it_runs(self):
