@@ -102,16 +102,15 @@ class ChunkServerRequests:
         if not has_moved or is_same_process or leader.state(number) is not NodeState.ALIVE:
             return
         since = leader.liveness.claim(number, request.boot, services.seconds())
-        sentence = (
-            f"the folder of {request.name} is in use at {known.record.address} and was also started at "
-            f"{request.address}"
-        )
+        former = known.record.address
         entry = services.roster.entry(number)
         was_heard = entry is not None and entry.heard is not None
         if not was_heard and services.seconds() - since >= services.config.heartbeat_interval:
             return  # this member has never heard the old process: all were started again, at a new address
         if entry is None or entry.heard is None or entry.heard <= since:
+            sentence = f"{request.name} is at {request.address} now, and the cluster still knows it at {former}"
             raise Unavailable(sentence, hint="a node that moved is accepted once its old process has stopped")
+        sentence = f"the folder of {request.name} is in use at {former} and was also started at {request.address}"
         services.alarms.set(ProblemKind.CLONE, request.name, sentence, server=number)
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
