@@ -84,6 +84,7 @@ class Chunk:
         self.held: tuple[m.HeldReplica, ...] | None = None  # None: its inventories prove nothing
         self.taken: list[m.InventoryTaken] = []
         self.refused: list[DFSError] = []
+        self.put_off: set[str] = set()
         self.leader: IConnection | None = None
         self._links: list[Link] = []
 
@@ -109,8 +110,8 @@ class Chunk:
                 continue
             try:
                 await self._beat(connection)
-            except (NotLeader, Disconnected, DeadlinePassed, Unavailable):
-                continue
+            except (NotLeader, Disconnected, DeadlinePassed, Unavailable) as error:
+                self.put_off.add(error.message)
             except DFSError as error:
                 self.refused.append(error)
 

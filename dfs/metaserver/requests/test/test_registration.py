@@ -52,6 +52,8 @@ class RegistrationTests(SynchronousTestCase):
         cluster.world.run(8.0)
         self.assertEqual(moved.node, original.node)
         self.assertEqual(moved.refused, [])
+        told = f"{original.name} is at {moved.address} now, and the cluster still knows it at {original.address}"
+        self.assertIn(told, moved.put_off)
         self.assertEqual(cluster.status().alarms, ())
         server = next(server for server in cluster.status().chunk_servers if server.name == original.name)
         self.assertEqual((server.address, server.state), (moved.address, NodeState.ALIVE))
