@@ -17,13 +17,13 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import Any
 
 from attrs import asdict, field, frozen
 
 from dfs.client.admin.keys import ROTATION_SUFFIX
-from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.errors import DiskError, NotFound, ReadOnly
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
 from dfs.protocol.errors import Forbidden
@@ -206,9 +206,7 @@ def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
 def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
     """Erase what `dfs serve` or `dfs key` left when it was killed while it replaced this secret."""
     for path in filter(files.exists, (f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}")):
-        with ExitStack() as afterwards:
-            with suppress(DiskError):  # a file of root can be removed, but not opened
-                afterwards.enter_context(_erasing(files, path))
+        with _erasing(files, path):
             files.unlink(path)
             files.sync_folder(root)
 
@@ -217,12 +215,16 @@ def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
 def _erasing(files: IDisk, path: str) -> Iterator[None]:
     """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space.
 
-    A file that has another name too, such as a hard link in a backup, is left as it is.
+    A file that has another name too, such as a hard link in a backup, is left as it is.  So is a file of root, which
+    can be removed but not opened.
     """
-    if not files.exists(path) or files.stat(path).links > 1:
+    former = None
+    with suppress(NotFound, ReadOnly):
+        former = files.open(path) if files.stat(path).links <= 1 else None
+    if former is None:
         yield
         return
-    with closing(files.open(path)) as former:
+    with closing(former):
         yield
         former.pwrite([bytes(former.size())], 0)
         former.sync()

@@ -15,9 +15,12 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.connect import cluster_key, key_login, meta_addresses
 from dfs.cli.output import print_json
 from dfs.client import logins
-from dfs.client.admin.keys import KeyState, Rotation
+from dfs.client.admin.keys import ROTATION_SUFFIX, KeyState, Rotation
+from dfs.client.errors import LocalFileError
+from dfs.client.logins import Login
+from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
-from dfs.protocol.security.keys import write_key_file
+from dfs.protocol.security.keys import replace_file, write_key_file
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.protocol.security.sealing import sealed_content
 from dfs.runtime.interfaces import Runtime
@@ -64,12 +67,21 @@ def copy_access(old: str, new: str) -> None:
 
 
 def renew_logins(key_file: str) -> None:
-    """This person's logins that follow from the cluster's key."""
+    """Renew the logins that follow from the cluster's key: this person's, and the one beside the key file."""
     admin = key_login(key_file)
-    for path in (logins.path_of(admin.cluster), os.path.join(os.path.dirname(key_file), logins.ADMIN_FILE)):
+    beside = os.path.join(os.path.dirname(key_file), logins.ADMIN_FILE)
+    for path, write in (logins.path_of(admin.cluster), logins.write), (beside, _replace_login):
         saved = logins.read(path)
         if saved is not None and saved.cluster == admin.cluster and saved.key < FIRST_USER_KEY:
-            logins.write(evolve(admin, meta=saved.meta), path)
+            write(evolve(admin, meta=saved.meta), path)
+
+
+def _replace_login(login: Login, path: str) -> None:
+    """The file keeps its owner, and `dfs serve` knows the name of what a kill leaves."""
+    try:
+        replace_file(RealDisk(), path, f"{login.line()}\n".encode(), partial(copy_access, path), ROTATION_SUFFIX)
+    except (DiskError, OSError) as error:
+        raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as the file's owner") from error
 
 
 def lines(state: KeyState, path: str) -> list[str]:

@@ -52,12 +52,12 @@ class ErasingTests(SynchronousTestCase):
                 write_files(RealDisk(), self.folder, RECORD, {"cluster.key": content})
                 self.assertEqual((leftover.read(), os.path.exists(leftover.name)), (bytes(5), False))
 
-    def test_leftover_of_root(self):
-        """One that cannot be opened is removed all the same."""
+    def test_files_of_root(self):
+        """A key and a leftover that cannot be opened are removed all the same."""
 
         class Disk(RealDisk):
             def open(self, path, **options):
-                if path.endswith(".tmp"):
+                if "cluster.key" in os.path.basename(path):
                     raise ReadOnly(path, "Permission denied")
                 return super().open(path, **options)
 
