@@ -103,6 +103,8 @@ class MountTests(MountCase):
         (self.a / "t/many/0").write_bytes(b"a new version, whose number shows only when the old one is forgotten")
         first = (self.a / "t/many/0").stat().st_ino
         self.assertEqual(os.listdir(self.a / "t/many"), names)
+        for name in names[-channel.MOST_INODES :]:  # a listing makes inodes only for a second, so a slow one makes few
+            (self.a / "t/many" / name).stat()
         self.until(lambda: (self.a / "t/many/0").stat().st_ino != first, "the eviction of old inodes")
         (self.a / "t/few/one").unlink()
         self.assertEqual(os.listdir(self.b / "t/few"), [])
