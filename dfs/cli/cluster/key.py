@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import shutil
+import stat
 from functools import partial
 from tempfile import TemporaryDirectory
 
@@ -60,9 +61,16 @@ async def _change(
 
 
 def copy_access(old: str, new: str) -> None:
-    """Servers must be able to read a key file that root replaced."""
+    """Servers must be able to read a key file that root replaced.
+
+    After `chown -R USER` a file can have a group that its owner may not give.  That matters only if it has rights.
+    """
     found = os.stat(old)
-    os.chown(new, found.st_uid, found.st_gid)
+    try:
+        os.chown(new, found.st_uid, found.st_gid)
+    except PermissionError:
+        if found.st_uid != os.geteuid() or found.st_mode & stat.S_IRWXG:
+            raise
     shutil.copymode(old, new)
 
 
