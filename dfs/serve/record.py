@@ -215,8 +215,8 @@ def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
 def _erasing(files: IDisk, path: str) -> Iterator[None]:
     """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space.
 
-    A file that has another name too, such as a hard link in a backup, is left as it is.  So is a file of root, which
-    can be removed but not opened.
+    A file that has another name too, such as a hard link in a backup, is left as it is.  So is one that can be removed
+    but not written, because it is read-only or belongs to root.
     """
     former = None
     with suppress(NotFound, ReadOnly):
