@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import pwd
 import shlex
+import stat
 import tempfile
 
 from twisted.logger import Logger
@@ -47,6 +49,23 @@ def name_of(user: int) -> str:
         return pwd.getpwuid(user).pw_name
     except KeyError:
         return f"user {user}"
+
+
+def copy_access(old: str, new: str) -> None:
+    """Give ``new`` the owner, group and mode of ``old``, so that servers can read a key file that root has replaced.
+
+    After `chown -R USER` a file can have a group that its owner may not give.  That is refused only if the group has
+    other rights than everybody else.  Raises OSError.
+    """
+    found = os.stat(old)
+    try:
+        os.chown(new, found.st_uid, found.st_gid)
+    except PermissionError:
+        if found.st_uid != os.geteuid():
+            raise
+        if (found.st_mode & stat.S_IRWXG) >> 3 != found.st_mode & stat.S_IRWXO:
+            raise PermissionError(errno.EPERM, "its group has rights, and this user is not in that group") from None
+    os.chmod(new, found.st_mode & 0o777)
 
 
 def open_key(path: str, what: str = "the cluster key") -> str:

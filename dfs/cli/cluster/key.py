@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
-import stat
 from functools import partial
 from tempfile import TemporaryDirectory
 
@@ -26,6 +24,7 @@ from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.protocol.security.sealing import sealed_content
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, PATIENCE
+from dfs.runtime.owners import copy_access
 from dfs.runtime.settings import Settings
 
 
@@ -60,20 +59,6 @@ async def _change(
     return 0
 
 
-def copy_access(old: str, new: str) -> None:
-    """Servers must be able to read a key file that root replaced.
-
-    After `chown -R USER` a file can have a group that its owner may not give.  That matters only if it has rights.
-    """
-    found = os.stat(old)
-    try:
-        os.chown(new, found.st_uid, found.st_gid)
-    except PermissionError:
-        if found.st_uid != os.geteuid() or found.st_mode & stat.S_IRWXG:
-            raise
-    shutil.copymode(old, new)
-
-
 def renew_logins(key_file: str) -> None:
     """Renew the logins that follow from the cluster's key: this person's, and the one beside the key file."""
     admin = key_login(key_file)
@@ -89,7 +74,7 @@ def _replace_login(login: Login, path: str) -> None:
     try:
         replace_file(RealDisk(), path, f"{login.line()}\n".encode(), partial(copy_access, path), ROTATION_SUFFIX)
     except (DiskError, OSError) as error:
-        raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as the file's owner") from error
+        raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as root or its owner") from error
 
 
 def lines(state: KeyState, path: str) -> list[str]:

@@ -21,6 +21,7 @@ from dfs.protocol.messages import ChunkServerInfo
 from dfs.protocol.security.keys import replace_file, write_key_file
 from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.owners import copy_access
 
 REPORT_WAIT = 15.0  # seconds
 
@@ -91,17 +92,10 @@ def _read(path: str) -> DiskKeys:
 
 def _replace(keys: DiskKeys) -> None:
     try:
-        replace_file(RealDisk(), keys.path, keys.text(), partial(_give_like, keys.path))
+        with translated(keys.path):
+            replace_file(RealDisk(), keys.path, keys.text(), partial(copy_access, keys.path))
     except DiskError as error:
-        raise CommandFailed(str(error), "run this as the owner of the file and its folder") from error
-
-
-def _give_like(old: str, new: str) -> None:
-    """The servers must still be able to read the file after root has changed it."""
-    with translated(new):
-        found = os.stat(old)
-        os.chown(new, found.st_uid, found.st_gid)
-        os.chmod(new, found.st_mode & 0o777)
+        raise CommandFailed(str(error), "run this as root, or as the owner of the file and its folder") from error
 
 
 def _done(options: argparse.Namespace, keys: DiskKeys, say: Callable[[str], None], text: str) -> int:

@@ -6,7 +6,7 @@ from pathlib import Path
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.cluster.key import copy_access, renew_logins
+from dfs.cli.cluster.key import renew_logins
 from dfs.client import logins
 from dfs.protocol.security.keys import key_file_text
 from dfs.protocol.security.logins import admin_login
@@ -29,18 +29,3 @@ class RenewalTests(SynchronousTestCase):
         renew_logins(str(folder / "cluster.key"))
         self.assertEqual(logins.read(str(path)), evolve(admin_login(key), meta=("nas:7100",)))
         self.assertEqual((path.stat().st_uid, path.stat().st_mode & 0o777), (owner, 0o640))
-
-    def test_foreign_group(self):
-        """The owner replaces a file whose group it may not give, unless that group would lose its access."""
-
-        def refuse(*words):
-            raise PermissionError
-
-        old, new = Path(self.mktemp()), Path(self.mktemp())
-        old.touch(0o400)
-        new.touch(0o600)
-        self.patch(os, "chown", refuse)
-        copy_access(str(old), str(new))
-        self.assertEqual(new.stat().st_mode & 0o777, 0o400)
-        old.chmod(0o640)
-        self.assertRaises(PermissionError, copy_access, str(old), str(new))

@@ -38,6 +38,22 @@ class DiskKeyTests(SynchronousTestCase):
         self.failureResultOf(self.command("create"), CommandFailed)
         self.assertEqual(self.keys(), (self.first,))
 
+    def test_foreign_group(self):
+        """The owner replaces a file whose group it may not give, unless that group would lose its rights."""
+
+        def refuse(*words):
+            raise PermissionError
+
+        self.patch(os, "chown", refuse)
+        for mode in 0o400, 0o644:
+            os.chmod(self.path, mode)
+            self.successResultOf(self.command("rotate"))
+            self.assertEqual(os.stat(self.path).st_mode & 0o777, mode)
+        os.chmod(self.path, 0o640)
+        refused = self.failureResultOf(self.command("rotate"), CommandFailed).value
+        self.assertIn("this user is not in that group", str(refused))
+        self.assertEqual((len(self.keys()), os.path.exists(f"{self.path}.new")), (3, False))
+
     def test_rotate_and_retire(self):
         """The former key stays until every server is known to do without it and one uses the new key."""
         os.chmod(self.path, 0o640)
