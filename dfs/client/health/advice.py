@@ -18,7 +18,7 @@ from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter
 from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages.safety import nothing_mounted
+from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
@@ -35,8 +35,7 @@ WAIT = Advice("Wait: it heals by itself.")
 FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
-    "If you can do without it, `dfs fsck` says how to erase it for good."
-    " This problem ends about a minute later.",
+    "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
 )
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
 ERASED = {
@@ -273,7 +272,8 @@ def finish_upgrade(layout: Layout) -> list[Advice]:
 def precautions(facts: Facts) -> list[Advice]:
     layout, todo = facts.layout, []
     if len(layout.drives) == 1:
-        todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
+        if not any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it may be the second disk
+            todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
     elif len(layout.machines) == 1 and not facts.mirrors:
         reason = "All disks are in one machine, so fire or theft would take them all."
         todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH))

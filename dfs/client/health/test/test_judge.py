@@ -521,6 +521,13 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
+    def test_second_disk_is_refused(self):
+        """The owner who has given a second disk is told how to mend it, and not to add one."""
+        refused = (Alarm("unused-folder", "a:/mnt/2", "/mnt/2 cannot be written: run `sudo chown anna /mnt/2`"),)
+        for told, is_advised in ((), True), (refused, False):
+            health = judge(served(hosts="a", scheme=ONE, files=[(ONE, (0,))], alarms=told))
+            self.assertEqual("Add a second disk." in [each.text for each in health.advice], is_advised)
+
     def test_no_waiting_for_a_failed_disk(self):
         """The owner who is told to replace a disk is not also told to wait."""
         health = judge(served("failed", chunks=5))
