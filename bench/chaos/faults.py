@@ -20,7 +20,7 @@ from random import Random
 from bench.chaos.cluster import Cluster, Machine
 from bench.chaos.rot import flip_bits
 from bench.lab.network import HOSTS
-from dfs.serve.record import CHUNKS, METADATA
+from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.test.harness import require
 
 Undo = Callable[[], object]

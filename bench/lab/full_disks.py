@@ -307,7 +307,9 @@ class FullDisksCase(ServeCase):
         for file in files:
             subprocess.run(["dd", "if=/dev/zero", f"of={file}", "bs=64k"], capture_output=True, check=False)
         self.goes_on()
-        self.assertIn("other programs have stored", self.fill())
+        refusal = self.fill()
+        self.assertIn("other programs have stored", refusal)
+        self.assertNotRegex(refusal, r"/chunks\b|/metadata\b")
         for file in files:
             file.unlink()
             subprocess.run(["sync", "-f", file.parent], check=True)  # btrfs may give the space back only after 30 s

@@ -18,6 +18,8 @@ CLUSTER_FILE = "cluster.toml"
 
 KEY_FILE = "cluster.key"
 DISK_FILE = "disk.json"
+CHUNKS = "chunks"
+METADATA = "metadata"
 """In each disk of `dfs serve`."""
 
 
@@ -101,6 +103,12 @@ def disk_of(member: str) -> str:
     """The name of a member's disk, or "" for a member that `dfs serve` did not make."""
     disk, _, number = member.rpartition(".m")
     return disk if number.isdecimal() else ""
+
+
+def disk_path(folder: str) -> str:
+    """The folder that `dfs serve` was given, from the folder that a chunk server or a member has in it."""
+    path, _, name = folder.rpartition("/")
+    return (path or "/") if name in (CHUNKS, METADATA) else folder
 
 
 def metadata_disk_name(machine: str, number: int) -> str:

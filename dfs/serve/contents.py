@@ -23,11 +23,11 @@ from dfs.protocol.security import sealing
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.security.ring_store import RingStore
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, KEY_FILE, METADATA
 from dfs.runtime.owners import name_of
 from dfs.serve import record as records
 from dfs.serve.mounts import FileSystem, Hardware
-from dfs.serve.record import CHUNKS, KEY_FILES, METADATA, RECORD_FILES, DiskRecord
+from dfs.serve.record import KEY_FILES, RECORD_FILES, DiskRecord
 from dfs.serve.system import Folder, ISystem
 
 T = TypeVar("T")

@@ -17,9 +17,10 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.keys import DiskKeys
 from dfs.metaserver.cluster import ballast
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve import record as records
 from dfs.serve.contents import SET_ASIDE, FolderContents, look
-from dfs.serve.record import METADATA, RECORD_FILES, DiskRecord
+from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
 LOOK_INTERVAL = 1.0

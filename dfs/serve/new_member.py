@@ -13,12 +13,12 @@ from dfs.raft.survivor import next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import member_name
+from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import restore
 from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.record import METADATA, DiskRecord
+from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
 
 

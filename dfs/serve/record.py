@@ -33,8 +33,6 @@ from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, mem
 VERSION = 2
 RECORD_FILES = DISK_FILE, f"{DISK_FILE}.copy"
 KEY_FILES = KEY_FILE, f"{KEY_FILE}.copy"
-CHUNKS = "chunks"
-METADATA = "metadata"
 MAX_FILE = 1 << 20
 UNKNOWN_EPOCH = -1
 KEEP = (

@@ -32,13 +32,13 @@ from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, last_commands, log_
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of, member_name
+from dfs.runtime.local_cluster import METADATA, disk_of, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import new_member
 from dfs.serve.contents import RECOVER_FILE
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.record import METADATA, KnownDisk, Recovery
+from dfs.serve.record import KnownDisk, Recovery
 from dfs.serve.servers import Servers
 from dfs.serve.system import Folder
 

@@ -12,13 +12,13 @@ from dfs.client.concurrency import pause
 from dfs.runtime.address import Address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
-from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.supervisor import REMOVED, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import Machine
-from dfs.serve.record import CHUNKS, METADATA, DiskRecord
+from dfs.serve.record import DiskRecord
 
 KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
 STOP_ALL = STOP_LIMIT - 10.0  # seconds for all servers; the rest is for unlocking the disks

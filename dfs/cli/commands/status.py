@@ -25,6 +25,7 @@ from dfs.client.health.words import joined, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import METADATA
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -265,8 +266,7 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
 
 
 def _why_silent(disk: str) -> str:
-    from dfs.metaserver.damaged_tables import DAMAGED  # here, because they would delay every status
-    from dfs.serve.record import METADATA
+    from dfs.metaserver.damaged_tables import DAMAGED  # here, because it would delay every status
 
     return DAMAGED_TABLES if os.path.exists(os.path.join(disk, METADATA, "tables", DAMAGED)) else START_SERVE
 

@@ -27,10 +27,10 @@ from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
-from dfs.runtime.local_cluster import KEY_FILE, disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk
 from dfs.runtime.units import format_size
 from dfs.serve import network
-from dfs.serve.record import CHUNKS, KEY_FILES, METADATA
+from dfs.serve.record import KEY_FILES
 
 POLL = 0.5
 LONGEST_REFUSAL = 60.0
@@ -219,9 +219,7 @@ async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[Nod
     policies = (await client.folders.coding()).policies
     copies = max((each.policy.scheme.pieces for each in policies if each.policy), default=DEFAULT_COPIES)
     if len(staying) < copies:
-        hint = (
-            "add a disk first, or choose a scheme for fewer disks with `dfs redundancy`" if staying else "add a disk"
-        )
+        hint = "add a disk first, or choose a scheme for fewer disks with `dfs redundancy`" if staying else "add a disk"
         raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
     size, free = sum(node.bytes for node in leaving), sum(node.free for node in staying)
     if size > free and (silent := [node.name for node in staying if not node.total]):

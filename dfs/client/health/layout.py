@@ -17,7 +17,7 @@ from dfs.disk.marks import Fullness
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
+from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, machine_of
 
 MAX_NAMED = 3  # in one sentence
 
@@ -302,7 +302,7 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
             drive, path = disk.drive, disk.path
         elif is_metadata_disk(disk_of(each.name)):
             shared = (disk.drive for disk, server in zip(disks, servers, strict=True) if _share(server, each, own))
-            drive, path = next(shared, (drive[0], disk_of(each.name))), path.removesuffix("/metadata")
+            drive, path = next(shared, (drive[0], disk_of(each.name))), disk_path(path)
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
         is_encrypted, version = bool(own and own.encrypted), view.version if view else ""
@@ -355,7 +355,7 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter, ve
     return Disk(
         name=server.name,
         address=server.address,
-        path=label.path if label else folder.removesuffix("/chunks") if starter is Starter.SERVE else folder,
+        path=label.path if label else disk_path(folder) if starter is Starter.SERVE else folder,
         drive=(host_of(server.address), drive_of(label, info)),
         state=server.state,
         condition=info.state if info else DiskState.SOUND,

@@ -9,13 +9,13 @@ from attrs import evolve, frozen
 
 from dfs.disk.marks import Fullness
 from dfs.metaserver.apply.files.uploads import RECOVERED
-from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins
 from dfs.metaserver.tables import space
 from dfs.protocol.messages.space import MAX_FILLED, FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, disk_path
 from dfs.runtime.locks import Lock
 
 REST = 10
@@ -135,6 +135,11 @@ def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
     return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
 
 
+def _path(leader: Leader, folder: str) -> str:
+    """Where to look for other programs' files.  Under `dfs serve` that is beside the server's folder, not in it."""
+    return disk_path(folder) if any(map(disk_of, leader.services.members)) else folder
+
+
 def _full_members(leader: Leader) -> tuple[FilledDisk, ...]:
     """The members for whose sake new files are refused, and which deleting in dfs cannot help: no chunk server shares
     their disks, or the metadata is read-only."""
@@ -145,13 +150,13 @@ def _full_members(leader: Leader) -> tuple[FilledDisk, ...]:
     for name in members.short:
         disk, host = disks.get(name), services.members.get(name, "").rpartition(":")[0]
         if disk and (members.is_read_only or (host, disk.device) not in shared):
-            found.append(FilledDisk(name, f"{disk.folder} at {host}"))
+            found.append(FilledDisk(name, f"{_path(leader, disk.folder)} at {host}"))
     return tuple(found)
 
 
 def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
     roster = leader.services.roster
-    other = _other_files(roster, [n for n in roster.numbers() if leader.state(n) is NodeState.ALIVE])
+    other = _other_files(leader, [n for n in roster.numbers() if leader.state(n) is NodeState.ALIVE])
     if not other:
         return use
     use = evolve(use, other=other.total())
@@ -162,9 +167,10 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
     return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place="", frees=use.other, may_be_locked=False, filled=filled)
 
 
-def _other_files(roster: Roster, numbers: list[int]) -> Counter[FilledDisk]:
+def _other_files(leader: Leader, numbers: list[int]) -> Counter[FilledDisk]:
     """By disk, about how much of a nearly full file system is not ours.  It is left out where it could be the
     file system's own needs, the metadata member, or gaps in segments."""
+    roster = leader.services.roster
     entries = [entry for number in numbers if (entry := roster.entry(number)) and entry.disk and entry.total]
     ours = Counter[tuple[str, int]]()
     for entry in entries:
@@ -174,6 +180,7 @@ def _other_files(roster: Roster, numbers: list[int]) -> Counter[FilledDisk]:
         rest = entry.total - entry.available - ours[device]
         unsure = entry.total // 8 + 2 * roster.marks(entry).member + roster.tables
         if entry.disk and roster.fullness(entry) >= Fullness.NEARLY_FULL and rest > unsure:
-            folder = f"{entry.disk.folder} at {device[0]}" if len(machines) > 1 else entry.disk.folder
+            path = _path(leader, entry.disk.folder)
+            folder = f"{path} at {device[0]}" if len(machines) > 1 else path
             found[FilledDisk(entry.record.name, folder)] = rest
     return found

@@ -37,7 +37,7 @@ class GetSpace:
 
 @record
 class FilledDisk:
-    """A disk that other programs have filled, by a server on it and that server's folder."""
+    """A disk that other programs have filled, by a server on it and the folder that its owner has named."""
 
     server: NodeName
     folder: Annotated[str, Text(2 * MAX_FOLDER)]

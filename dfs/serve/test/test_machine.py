@@ -22,7 +22,7 @@ from dfs.cli.serve import install
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
-from dfs.runtime.local_cluster import KEY_FILE
+from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import labels, record
 from dfs.serve.contents import NO_KEY, SET_ASIDE, look
 from dfs.serve.disk import Disk
@@ -381,7 +381,7 @@ class MachineTests(SynchronousTestCase):
     def test_member_of_a_disk_that_is_not_seen(self):
         """A member keeps its folder when the notes change while its disk is moved away or cannot be looked at."""
         machine = self.start(self.a, self.b)
-        log = Path(self.a, record.METADATA, "log")
+        log = Path(self.a, METADATA, "log")
         log.parent.mkdir()
         log.touch()
         for path in (self.a, f"{self.a}/{KEY_FILE}"):
@@ -397,16 +397,16 @@ class MachineTests(SynchronousTestCase):
     def test_new_member_starts_empty(self):
         """What an earlier member left on a disk is removed before a new member is made there."""
         machine = self.start(self.a, self.b)
-        Path(self.b, record.METADATA).mkdir()
+        Path(self.b, METADATA).mkdir()
         machine.add_member(machine.disks[1])
         self.run_for(1)
-        self.assertFalse(Path(self.b, record.METADATA).exists())
+        self.assertFalse(Path(self.b, METADATA).exists())
 
     def test_crash_in_a_recovery(self):
         """A member that a recovery dropped is set aside even if a crash comes between the record and the rename."""
         machine = self.start(self.a, self.b)
-        Path(self.a, record.METADATA).mkdir()
-        Path(self.a, record.METADATA, "log").touch()
+        Path(self.a, METADATA).mkdir()
+        Path(self.a, METADATA, "log").touch()
         crash = self.patch(Disk, "_clear_member", lambda *_: None)
         machine.note(epoch=1)
         machine.drop_member(machine.disks[0])
@@ -415,7 +415,7 @@ class MachineTests(SynchronousTestCase):
         crash.restore()
         self.start(self.a, self.b)
         self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["log"])
-        self.assertFalse(Path(self.a, record.METADATA).exists())
+        self.assertFalse(Path(self.a, METADATA).exists())
 
     def test_hanging_disk(self):
         """A disk that hangs keeps no other from starting or from being written, and is named."""

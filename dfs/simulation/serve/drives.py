@@ -11,9 +11,9 @@ from dfs.disk.errors import DiskError
 from dfs.raft.errors import RaftError
 from dfs.raft.survivor import LogEnd, log_end
 from dfs.runtime.address import Address
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.mounts import FileSystem, Hardware
-from dfs.serve.record import METADATA
 from dfs.serve.system import Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.world.disk import SimulatedDisk

@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 
 from dfs.client.health import Health
 from dfs.metaserver.damaged_tables import note_damage
-from dfs.serve.record import KEY_FILES, METADATA, RECORD_FILES
+from dfs.runtime.local_cluster import METADATA
+from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig

@@ -15,9 +15,8 @@ from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import LogEnd, epoch_of
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import CHUNKS, METADATA, disk_of, is_metadata_disk
 from dfs.serve.members import VOTERS
-from dfs.serve.record import CHUNKS, METADATA
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.events import EVENTS

@@ -20,7 +20,7 @@ from cryptography import x509
 
 import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
-from dfs.serve.record import CHUNKS, METADATA
+from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase, Served, Traffic, is_ready, is_running
 from dfs.test.pieces import ROOT

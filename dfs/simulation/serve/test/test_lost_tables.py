@@ -6,8 +6,8 @@ from dfs.metaserver.cluster import backup_log, disk_space
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MOST_REPLAYS, WEEK, note_damage
 from dfs.protocol.messages import ProblemKind
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve import lost_tables, restore
-from dfs.serve.record import METADATA
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.faults.tables import fail_a_check
 from dfs.simulation.serve.drives import ROOT

@@ -1,10 +1,9 @@
 """`dfs serve --metadata`."""
 
 from dfs.client.health import advice
-from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import METADATA, disk_of, is_metadata_disk
 from dfs.serve import metadata_disk
 from dfs.serve.mounts import Hardware
-from dfs.serve.record import METADATA
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import record_of

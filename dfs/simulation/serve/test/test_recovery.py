@@ -1,6 +1,5 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
-
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,10 +13,10 @@ from dfs.metaserver.server import MetaServer
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve import recover, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import Disk
-from dfs.serve.record import METADATA
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
