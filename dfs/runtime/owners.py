@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import pwd
 import shlex
@@ -11,7 +10,7 @@ import tempfile
 
 from twisted.logger import Logger
 
-from dfs.runtime.errors import SettingError
+from dfs.runtime.errors import CommandFailed, SettingError
 
 _log = Logger()
 
@@ -55,7 +54,7 @@ def copy_access(old: str, new: str) -> None:
     """Give ``new`` the owner, group and mode of ``old``, so that servers can read a key file that root has replaced.
 
     After `chown -R USER` a file can have a group that its owner may not give.  That is refused only if the group has
-    other rights than everybody else.  Raises OSError.
+    other rights than everybody else.  Raises CommandFailed for that, and OSError.
     """
     found = os.stat(old)
     try:
@@ -64,7 +63,10 @@ def copy_access(old: str, new: str) -> None:
         if found.st_uid != os.geteuid():
             raise
         if (found.st_mode & stat.S_IRWXG) >> 3 != found.st_mode & stat.S_IRWXO:
-            raise PermissionError(errno.EPERM, "its group has rights, and this user is not in that group") from None
+            raise CommandFailed(
+                f"{old} cannot be replaced with the same rights, because you are not in its group",
+                f"run `chmod 600 {shlex.quote(old)}` if only you need the file, or run this command as root",
+            ) from None
     os.chmod(new, found.st_mode & 0o777)
 
 

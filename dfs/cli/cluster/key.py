@@ -74,7 +74,7 @@ def _replace_login(login: Login, path: str) -> None:
     try:
         replace_file(RealDisk(), path, f"{login.line()}\n".encode(), partial(copy_access, path), ROTATION_SUFFIX)
     except (DiskError, OSError) as error:
-        raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as root or its owner") from error
+        raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as the file's owner") from error
 
 
 def lines(state: KeyState, path: str) -> list[str]:

@@ -95,7 +95,7 @@ def _replace(keys: DiskKeys) -> None:
         with translated(keys.path):
             replace_file(RealDisk(), keys.path, keys.text(), partial(copy_access, keys.path))
     except DiskError as error:
-        raise CommandFailed(str(error), "run this as root, or as the owner of the file and its folder") from error
+        raise CommandFailed(str(error), "run this as the owner of the file and its folder") from error
 
 
 def _done(options: argparse.Namespace, keys: DiskKeys, say: Callable[[str], None], text: str) -> int:

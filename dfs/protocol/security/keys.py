@@ -100,7 +100,7 @@ def replace_file(
     _write_new(disk, new, content)
     try:
         prepare(new)
-    except (DiskError, OSError):
+    except Exception:
         disk.unlink(new)
         raise
     disk.rename(new, path)

@@ -51,7 +51,7 @@ class DiskKeyTests(SynchronousTestCase):
             self.assertEqual(os.stat(self.path).st_mode & 0o777, mode)
         os.chmod(self.path, 0o640)
         refused = self.failureResultOf(self.command("rotate"), CommandFailed).value
-        self.assertIn("this user is not in that group", str(refused))
+        self.assertIn(f"`chmod 600 {self.path}`", refused.hint)
         self.assertEqual((len(self.keys()), os.path.exists(f"{self.path}.new")), (3, False))
 
     def test_rotate_and_retire(self):
