@@ -211,7 +211,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     verdict = health.verdict
     problems = sum([each.text for each in problem.advice] != [WAIT.text] for problem in health.problems)
     action = f"{count(problems, 'problem')} need{'s' * (problems == 1)} you." if problems else "Nothing needs you now."
-    action += " The problem below ends by itself." if health.problems and not problems else ""
+    action += " What is listed below heals by itself." if health.problems and not problems else ""
     lines = [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
     for problem in health.problems:
         lines += ["", *problem_lines(problem, cluster)]

@@ -120,7 +120,7 @@ class StatusTests(SynchronousTestCase):
         given = served("dead", hosts="aaaaa", chunks=5)
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
         health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
-        said = "^.* was replaced.*\nNothing needs you now. The problem below ends by itself.\n"
+        said = "^.* was replaced.*\nNothing needs you now. What is listed below heals by itself.\n"
         self.assertRegex(show(health, self.look().document()), said)
 
     def test_age_of_the_backup(self) -> None:
