@@ -18,9 +18,10 @@ CLUSTER_FILE = "cluster.toml"
 
 KEY_FILE = "cluster.key"
 DISK_FILE = "disk.json"
-CHUNKS = "chunks"
-METADATA = "metadata"
 """In each disk of `dfs serve`."""
+
+CHUNKS, METADATA = "chunks", "metadata"
+"""The folders of such a disk's chunk server and member, if it has them."""
 
 
 def read_cluster_file(folder: str) -> dict[str, Any] | None:

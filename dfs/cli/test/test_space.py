@@ -1,6 +1,7 @@
 """The commands that give space back, and the advice that leads to them, on a simulated cluster."""
 
 import shlex
+from types import SimpleNamespace
 
 from attrs import evolve
 from twisted.internet.defer import fail
@@ -175,6 +176,14 @@ class SpaceTests(test_history.HistoryCase):
         self.assertEqual(error.hint.count("/data at "), len(self.cluster.chunks), error.hint)
         for name in self.cluster.chunks:
             self.assertIn(name, problem.advice[0].text)
+
+    def test_other_programs_under_serve(self):
+        """The refusal names the disk, and not the folder of its chunks, from which nobody may remove anything."""
+        served = SimpleNamespace(services=SimpleNamespace(members=["nas-1.m1"]))
+        by_hand = SimpleNamespace(services=SimpleNamespace(members=["meta-1"]))
+        self.assertEqual(space_use._path(served, "/mnt/1/chunks"), "/mnt/1")
+        self.assertEqual(space_use._path(served, "/mnt/chunks/metadata"), "/mnt/chunks")
+        self.assertEqual(space_use._path(by_hand, "/srv/chunks"), "/srv/chunks")
 
     def test_erasing_that_is_not_enough(self):
         """A file that is too large is told of an erasing command only if that makes it fit."""
