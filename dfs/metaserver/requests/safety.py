@@ -47,6 +47,7 @@ class SafetyRequests:
         leader, roster = self._leading(), self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
+        _, former = leader.unused_folders.get(report.host, (0.0, ()))
         if own:
             leader.unused_folders[report.host] = self._services.seconds(), report.unused
         _give_up_missing(leader, report)
@@ -56,6 +57,8 @@ class SafetyRequests:
         command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])
         if command.labels and leader.feature_level.allows(command):
             await self._database.propose(command, m.Done)
+        if report.unused != former:  # a start asks for the health next, which must show these folders
+            await leader.run("warnings")
         return m.Done()
 
 

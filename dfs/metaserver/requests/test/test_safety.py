@@ -341,6 +341,14 @@ class LabelTests(SafetyCase):
         self.report((DiskLabel("chunk-1", "/mnt/a"),))
         self.assertEqual(self.path(), "/mnt/a")
 
+    def test_unused_folder_shows_at_once(self):
+        """The start of `dfs serve` asks for the health right after its report, before the next round of the alarms."""
+        host = self.health().layout.disks[0].host
+        self.cluster.leader().program._service.leader.periodic["warnings"].stop()
+        for unused in (UnusedFolder("/mnt/b", "/mnt/b cannot be written"),), ():
+            self.do(self.fs.monitor.report_disks(ReportDisks(host, (), (), unused)))
+            self.assertEqual([each.kind for each in self.health().problems], ["unused-folder"] * len(unused))
+
     def test_unused_folder(self):
         """It is a problem for as long as its machine reports it."""
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
