@@ -153,6 +153,7 @@ class Leader:
 
     async def run(self, job: str) -> None:
         """Do a round of this periodic job now, and wait for its end.  Raises what the round raises."""
+        self.check()  # the round of a former leader would leave alarms that nothing ends
         await self.periodic[job].run()
         self.check()
 

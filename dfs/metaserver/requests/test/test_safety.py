@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.health import Losses
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.tables import census, queries, schema
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.survivor import EPOCH
@@ -348,6 +349,14 @@ class LabelTests(SafetyCase):
         for unused in (UnusedFolder("/mnt/b", "/mnt/b cannot be written"),), ():
             self.do(self.fs.monitor.report_disks(ReportDisks(host, (), (), unused)))
             self.assertEqual([each.kind for each in self.health().problems], ["unused-folder"] * len(unused))
+
+    def test_no_alarm_of_a_former_leader(self):
+        """A report that outlasts the leadership raises no alarm there, because nothing would end it."""
+        self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
+        former = self.cluster.leader().program._service.leader
+        self.do(self.fs.membership.transfer())
+        self.failureResultOf(Deferred.fromCoroutine(former.run("warnings")), Unavailable)
+        self.assertEqual(former.services.alarms.present(()), ())
 
     def test_unused_folder(self):
         """It is a problem for as long as its machine reports it."""
