@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 from functools import partial
 from tempfile import TemporaryDirectory
 
@@ -12,6 +13,7 @@ from attrs import evolve
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.connect import cluster_key, key_login, meta_addresses
+from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client import logins
 from dfs.client.admin.keys import ROTATION_SUFFIX, KeyState, Rotation
@@ -75,6 +77,9 @@ def _replace_login(login: Login, path: str) -> None:
         replace_file(RealDisk(), path, f"{login.line()}\n".encode(), partial(copy_access, path), ROTATION_SUFFIX)
     except (DiskError, OSError) as error:
         raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as the file's owner") from error
+    except CommandFailed as error:
+        hint = f"run `dfs key update` as root, or after `chmod 600 {shlex.quote(path)}`"
+        raise CommandFailed(f"the key file is up to date, but {error.message}", hint) from error
 
 
 def lines(state: KeyState, path: str) -> list[str]:

@@ -11,6 +11,7 @@ from dfs.client import logins
 from dfs.protocol.security.keys import key_file_text
 from dfs.protocol.security.logins import admin_login
 from dfs.protocol.security.ring import Ring
+from dfs.runtime.errors import CommandFailed
 
 SOMEBODY = 4321
 
@@ -29,3 +30,20 @@ class RenewalTests(SynchronousTestCase):
         renew_logins(str(folder / "cluster.key"))
         self.assertEqual(logins.read(str(path)), evolve(admin_login(key), meta=("nas:7100",)))
         self.assertEqual((path.stat().st_uid, path.stat().st_mode & 0o777), (owner, 0o640))
+
+    def test_login_of_a_foreign_group(self):
+        """The key has changed by then, so the hint leads to `dfs key update` and not to a second rotation."""
+
+        def refuse(*words):
+            raise PermissionError
+
+        folder = Path(self.mktemp()).absolute()
+        self.patch(os, "environ", {**os.environ, "XDG_CONFIG_HOME": str(folder / "home")})
+        path, key = folder / logins.ADMIN_FILE, Ring.decode(bytes(32)).added(b"1" * 32).switched().encode()
+        logins.write(admin_login(key, 0), str(path))
+        (folder / "cluster.key").write_bytes(key_file_text(key))
+        path.chmod(0o640)
+        self.patch(os, "chown", refuse)
+        refused = self.assertRaises(CommandFailed, renew_logins, str(folder / "cluster.key"))
+        self.assertIn("the key file is up to date", refused.message)
+        self.assertIn("`dfs key update`", refused.hint)

@@ -44,7 +44,7 @@ class Rotation:
     :param cluster_key: what the key file at ``path`` holds.
     :param patience: seconds that the nodes have for one step.
 
-    :ivar prepare: see replace_file; it may raise OSError.
+    :ivar prepare: see replace_file.  Its OSError becomes a LocalFileError, and its other errors pass.
     """
 
     def __init__(
