@@ -25,6 +25,7 @@ from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongClust
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.storage import open_storage
 from dfs.runtime.errors import SettingError
+from dfs.runtime.local_cluster import disk_of
 
 
 class Removed(Exception):
@@ -76,6 +77,8 @@ def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "sto
     reason = (str(error) or type(error).__name__).rstrip(".")
     if isinstance(error, Locked):
         reason = f"{folder} is in use by another process"
+    if disk_of(node) and isinstance(error, (FolderGone, StorageFailed, StoreFailed)):
+        return f"{node} {happens}: {reason}; check its disk, and leave `dfs serve` running"
     for cls, advice in ADVICE:
         if isinstance(error, cls):
             return f"{node} {happens}: {reason}; {advice}"

@@ -1,0 +1,20 @@
+"""What a metadata server says when it stops."""
+
+from twisted.python.failure import Failure
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.kv.errors import StoreFailed
+from dfs.metaserver.startup import FolderGone, fatal_sentence
+from dfs.raft.errors import StorageFailed
+
+
+class SentenceTests(SynchronousTestCase):
+    def test_dead_disk(self):
+        """Only a server that was started by hand needs a restart.  `dfs serve` starts or replaces its own."""
+        for kind in FolderGone, StorageFailed, StoreFailed:
+            failure = Failure(kind("the disk is gone"))
+            self.assertIn("start the server again", fatal_sentence("meta-1", "/data", failure))
+            self.assertEqual(
+                fatal_sentence("nas-1.m1", "/mnt/1/metadata", failure),
+                "nas-1.m1 stops: the disk is gone; check its disk, and leave `dfs serve` running",
+            )
