@@ -12,6 +12,7 @@ from contextlib import closing
 from twisted.internet.error import CannotListenError
 from twisted.python.failure import Failure
 
+from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, Locked, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.preallocation import make_folder_for_reserves
@@ -77,7 +78,8 @@ def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "sto
     reason = (str(error) or type(error).__name__).rstrip(".")
     if isinstance(error, Locked):
         reason = f"{folder} is in use by another process"
-    if disk_of(node) and isinstance(error, (FolderGone, StorageFailed, StoreFailed)):
+    needs_reboot = failed_sync.STEM in reason  # the refusal names the mark
+    if disk_of(node) and isinstance(error, (FolderGone, StorageFailed, StoreFailed)) and not needs_reboot:
         return f"{node} {happens}: {reason}; check its disk, and leave `dfs serve` running"
     for cls, advice in ADVICE:
         if isinstance(error, cls):

@@ -3,6 +3,8 @@
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.disk import failed_sync
+from dfs.disk.real import RealDisk
 from dfs.kv.errors import StoreFailed
 from dfs.metaserver.startup import FolderGone, fatal_sentence
 from dfs.raft.errors import StorageFailed
@@ -18,3 +20,12 @@ class SentenceTests(SynchronousTestCase):
                 fatal_sentence("nas-1.m1", "/mnt/1/metadata", failure),
                 "nas-1.m1 stops: the disk is gone; check its disk, and leave `dfs serve` running",
             )
+
+    def test_failed_sync(self):
+        """Its mark refuses every start until a reboot, so the owner is not told to leave `dfs serve` running."""
+        disk, folder = RealDisk(), self.mktemp()
+        disk.make_folders(folder)
+        failed_sync.leave_mark(disk, folder)
+        sentence = fatal_sentence("nas-1.m1", folder, Failure(StoreFailed(failed_sync.reason_to_refuse(disk, folder))))
+        self.assertIn("reboot the machine", sentence)
+        self.assertNotIn("leave `dfs serve` running", sentence)
