@@ -78,7 +78,7 @@ def _replace_login(login: Login, path: str) -> None:
     except (DiskError, OSError) as error:
         raise LocalFileError(f"cannot write {path}: {error}", "run `dfs key update` as the file's owner") from error
     except CommandFailed as error:
-        hint = f"run `dfs key update` as root, or after `chmod 600 {shlex.quote(path)}`"
+        hint = f"run `dfs key update` as root, or after `chmod 600 {shlex.quote(path)}` if only you need the file"
         raise CommandFailed(f"the key file is up to date, but {error.message}", hint) from error
 
 
