@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 
@@ -62,9 +63,19 @@ class DiskTests(RealClusterCase):
     def fill(self, node: str) -> str:
         """Take the space of a node's file system.  Returns the file that holds it."""
         filling = os.path.join(self.dir, node, "filling")
-        with open(filling, "wb") as file:
-            free = os.statvfs(file.fileno())
-            os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_bsize)
+
+        def take_all() -> bool:
+            with open(filling, "wb") as file:
+                free = os.statvfs(file.fileno())
+                try:
+                    os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_bsize)
+                except OSError as error:
+                    if error.errno != errno.ENOSPC:
+                        raise
+                    return False  # the node has taken some of the space meanwhile
+            return True
+
+        self.until(take_all, "a full disk")
         return filling
 
     def full_metadata_node(self) -> None:
