@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from dfs.protocol import errors
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService
 from dfs.protocol.messages.metrics import BOUNDS, MAX_CODES, MAX_OPERATIONS, ErrorCount, Histogram, Metrics
-from dfs.protocol.messages.table import TABLE
+from dfs.protocol.messages.table import TABLE, code_within
 from dfs.protocol.messages.users import AsUser
 
 T = TypeVar("T")
@@ -115,7 +115,7 @@ class CountedService(proxyForInterface(IService)):  # type: ignore[misc]
         self.original, self._counters = original, counters
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        wrapped = isinstance(request, AsUser) and TABLE.get(request.code)
+        wrapped = isinstance(request, AsUser) and TABLE.get(code_within(request))
         name = (wrapped.cls if wrapped else type(request)).__name__
         return self._counters.watch(name, self._begin(name, self.original.handle, connection, request))
 

@@ -1,8 +1,7 @@
 """The table of messages.  One row declares a request: its code, its answers, who may send it and with which rights.
 
-Codes are never reused.  A request has a code below 0x100, because AsUser carries it in one byte; new answers take
-codes from 0x100 on.  A message's bytes are its fields in the order of its class, and
-`python tools/reference.py messages` prints them.
+Codes have two bytes and are never reused.  New answers take codes from 0x100 on, and new requests from 0x200 on.  A
+message's bytes are its fields in the order of its class, and `python tools/reference.py messages` prints them.
 
 The fields of a code never change.  A message grows by fields annotated ``Since`` (dfs.codec.fields): an older node
 reads it as long as they have their defaults, and refuses it otherwise.  A message with another meaning gets a new code,
@@ -448,19 +447,27 @@ def may_ask(role: Role, purpose: Purpose, code: int) -> bool:
 
 def answers_of(request: object) -> tuple[type[Any], ...]:
     """The classes that may answer a request."""
-    return TABLE[request.code if isinstance(request, m.AsUser) else _CODES[type(request)]].answers
+    return TABLE[code_within(request) if isinstance(request, m.AsUser) else _CODES[type(request)]].answers
+
+
+def code_within(wrapped: m.AsUser) -> int:
+    """The code of the wrapped request.  It need not be in the table."""
+    return wrapped.code or int.from_bytes(b"".join(wrapped.pieces)[:2])
 
 
 def wrap(key: int | None, request: object, token: bytes = b"") -> m.AsUser:
     """The request in the name of a key's user.  Raises BadRequest."""
-    data = encode(request)
+    code, data = code_of(type(request)), encode(request)
+    if code > 0xFF:
+        code, data = 0, code.to_bytes(2) + data
     pieces = tuple(data[start : start + PIECE_LENGTH] for start in range(0, len(data), PIECE_LENGTH))
-    return m.AsUser(key, code_of(type(request)), pieces, token)
+    return m.AsUser(key, code, pieces, token)
 
 
 def unwrap(wrapped: m.AsUser) -> object:
     """The request within, which is one that a client may send.  Raises BadRequest, UnknownRequest."""
-    request = decode(wrapped.code, b"".join(wrapped.pieces))
-    if isinstance(request, m.AsUser) or not may_ask(Role.CLIENT, CONTROL, wrapped.code):
+    code, data = code_within(wrapped), b"".join(wrapped.pieces)
+    request = decode(code, data if wrapped.code else data[2:])
+    if isinstance(request, m.AsUser) or not may_ask(Role.CLIENT, CONTROL, code):
         raise BadRequest(f"{type(request).__name__} cannot be asked in a user's name")
     return request

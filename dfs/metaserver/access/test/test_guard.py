@@ -13,6 +13,7 @@ from dfs.client.admin.status import ask
 from dfs.client.api import ClientOptions, connect
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.protocol import messages as m
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
@@ -72,6 +73,20 @@ class GuardTests(SynchronousTestCase):
 
     def names(self, client, prefix=""):
         return [info.name for info in self.do(client.list(prefix))]
+
+    def test_code_above_255(self):
+        """A gateway can send such a request in a user's name, and that user's rights apply.  A server that lacks the
+        code calls the request unknown."""
+        ann, old, new = self.user("reports/:read").login, table.code_of(m.GetFile), 0x200 + table.code_of(m.GetFile)
+        self.patch(table, "_CODES", table._CODES | {m.GetFile: new})
+        codecs = self.patch(table, "_CODECS", table._CODECS | {new: table._CODECS[old]})
+        report, secret = (table.wrap(ann.key, m.GetFile(name, None)) for name in ("reports/a", "secret/b"))
+        codecs.restore()
+        self.assertRaises(UnknownRequest, table.unwrap, report)
+        codecs.patch()
+        self.patch(table, "TABLE", table.TABLE | {new: table.TABLE[old]})
+        self.assertEqual(self.do(self.ask(self.cluster.login, report)).file_id, self.report.file_id)
+        self.denied(self.ask(self.cluster.login, secret))
 
     def test_only_admins_set_times(self):
         """No rule and no policy allows it, for a file of any size or for a delete marker."""

@@ -102,10 +102,9 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(said - reached, set())
 
     def test_requests_and_answers(self) -> None:
-        """No code is used twice, a request fits into AsUser, and each of its answers is in the table."""
+        """No code is used twice, and each answer of a request is in the table."""
         self.assertEqual(set(wire.REQUESTS) & set(wire.ANSWERS), set())
-        for code, entry in wire.REQUESTS.items():
-            self.assertLess(code, 0x100)
+        for entry in wire.REQUESTS.values():
             self.assertTrue(entry.answers)
             self.assertLessEqual(set(entry.answers), set(wire.ANSWERS.values()))
 
