@@ -5,7 +5,7 @@ Rooms, from the ground up (an arrow only ever points down)::
     dfs.cli                                     the command; nothing imports it
     dfs.gateway | dfs.mount | dfs.fsspec        S3 and the console; a mount; fsspec
     dfs.simulation                              the whole cluster under virtual time
-    dfs.serve | dfs.sync                        runs the servers of a machine's disks; sync and mirrors
+    dfs.serve                                   runs the servers of a machine's disks
     dfs.client | dfs.metaserver | dfs.chunkserver
     dfs.raft | dfs.protocol
     dfs.kv

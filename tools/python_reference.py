@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import inspect
 import re
+from collections import ChainMap
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, get_type_hints
 
 import attrs
 
@@ -62,15 +63,15 @@ def call(name: str, function: Any, remark: str = "") -> Iterator[str]:
     signature = inspect.signature(function)
     given = [each.replace(annotation=each.empty) for each in signature.parameters.values() if each.name != "self"]
     shown = re.sub(r"<function [^=]*?>(?=[,)])|<class [^>]*>", "...", str(inspect.Signature(given)))
-    result = re.sub(r"\b(?:m|builtins)\.", "", signature.return_annotation)
+    result = re.sub(r"\b(?:m|builtins)\.", "", signature.return_annotation).replace("Self", "Client")
     result = re.sub(r"^AsyncIterator\[(.*)\]$", r"iterator of \1", result)
     yield f"### {name}\n\n`{name}{shown} -> {result}`{remark}\n"
     yield from prose(function)
 
 
 def calls(prefix: str, cls: type) -> Iterator[str]:
-    """All public methods of a class."""
-    for name, member in vars(cls).items():
+    """All public methods of a class, the inherited ones first."""
+    for name, member in ChainMap(*(dict(vars(each)) for each in cls.__mro__)).items():
         if not name.startswith("_") and inspect.isfunction(member) and member.__doc__:
             is_shared = cls is not api.Client or hasattr(aio.AsyncioClient, name)
             yield from call(f"{prefix}.{name}", member, "" if is_shared else " (only in `api`)")
@@ -93,7 +94,7 @@ def sections() -> Iterator[str]:
     client = blocking.BlockingClient(None)  # type: ignore[arg-type]  # it is only looked at
     for name in vars(blocking.BlockingClient):
         if isinstance(getattr(client, name), Calls):
-            cls = vars(api)[getattr(api.Client, name).fget.__annotations__["return"]]
+            cls = get_type_hints(getattr(api.Client, name).fget)["return"]
             yield from (f"## fs.{name}\n", *prose(cls), *calls(f"fs.{name}", cls))
     yield "## Values\n"
     for cls in VALUES:

@@ -1,4 +1,4 @@
-"""`dfs import`: its flags, and what it prints.  dfs.sync.importing does the work."""
+"""`dfs import`: its flags, and what it prints.  dfs.client.sync.importing does the work."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from dfs.cli.sync import Printer, transfer_options
 from dfs.client.api import Client
 from dfs.client.health.words import count
 from dfs.client.results import ImportResult, Mismatch
+from dfs.client.sync.importing.options import ImportObserver, ImportOptions
+from dfs.client.sync.importing.run import run_import
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
-from dfs.sync.importing.options import ImportObserver, ImportOptions
-from dfs.sync.importing.run import run_import
 
 MOST_NAMED = 20  # differences; --json has all
 DIFFERENCES = {"missing": "is not here yet", "different": "differs", "extra": "is no longer at the source"}

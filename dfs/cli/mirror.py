@@ -1,4 +1,4 @@
-"""`dfs mirror`: its actions, their flags, and what they print.  dfs.sync.mirror does the work."""
+"""`dfs mirror`: its actions, their flags, and what they print.  dfs.client.sync.mirror does the work."""
 
 from __future__ import annotations
 
@@ -23,22 +23,22 @@ from dfs.cli.history import shared
 from dfs.cli.output import Bar, count, print_json, printable, show_time
 from dfs.cli.sync import Printer, service_flags, transfer_options
 from dfs.client import logins
+from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.client.folders import under
 from dfs.client.health.words import without_figures
-from dfs.client.mirrors import ALARM_AFTER
 from dfs.client.results import Mismatch, RoundResult
+from dfs.client.sync.mirror import check as checking
+from dfs.client.sync.mirror import recover
+from dfs.client.sync.mirror.options import INTERVAL, SLOWEST, MirrorOptions, Setup, check_logins, check_place, prefix_of
+from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.options import S3, SCHEME, TransferOptions
 from dfs.protocol.messages.mirrors import RESTORED
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
-from dfs.sync.mirror import check as checking
-from dfs.sync.mirror import recover
-from dfs.sync.mirror.options import INTERVAL, SLOWEST, MirrorOptions, Setup, check_logins, check_place, prefix_of
-from dfs.sync.mirror.run import Runner
-from dfs.sync.options import S3, SCHEME, TransferOptions
 
 MAX_TOLD = 10_000
 AGAIN = "run the same command again to continue"

@@ -1,4 +1,4 @@
-"""`dfs sync`: its flags, and what it prints.  dfs.sync does the work."""
+"""`dfs sync`: its flags, and what it prints.  dfs.client.sync does the work."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from dfs.client.errors import DFSError
 from dfs.client.many import Ended
 from dfs.client.progress import Progress
 from dfs.client.results import Mismatch
+from dfs.client.sync import sides
+from dfs.client.sync.observer import SyncObserver
+from dfs.client.sync.options import FAR_AT_ONCE, SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import CHUNK_SIZE, PARALLEL, PATIENCE, REPLICATION
 from dfs.runtime.settings import Settings
-from dfs.sync import sides
-from dfs.sync.observer import SyncObserver
-from dfs.sync.options import FAR_AT_ONCE, SyncOptions, TransferOptions
 
 ACTIONS = {"missing": "add", "different": "update", "extra": "delete"}
 

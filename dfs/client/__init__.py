@@ -8,6 +8,8 @@ What programs use:
 
 What these are made of:
 
+- :mod:`~dfs.client.sync`: sync, import and the rounds of mirrors, which :mod:`~dfs.client.mirrors` offers;
+- :mod:`~dfs.client.base`: all other calls, on which those are built; :mod:`~dfs.client.results`: what calls return;
 - :mod:`~dfs.client.upload_route`: which route an upload takes;
 - :mod:`~dfs.client.upload`, :mod:`~dfs.client.download`: files of any size, chunk by chunk;
 - :mod:`~dfs.client.small`: files of one small chunk, many in one request;
@@ -19,7 +21,6 @@ What these are made of:
 - :mod:`~dfs.client.expiry`: edits the rules by which old files are deleted; :mod:`~dfs.client.lifecycle` reads S3's;
 - :mod:`~dfs.client.cors`: which web pages may use a bucket;
 - :mod:`~dfs.client.watch`: follows the changes of a folder;
-- :mod:`~dfs.client.mirrors`: copies of top folders in other places; :mod:`dfs.sync` does the copying;
 - :mod:`~dfs.client.s3_metadata`: the headers of an S3 object as properties, and back;
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
   :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.client.concurrency import gather, locked
 from dfs.client.download.chunk_map import is_composed, retry_if_replaced
@@ -21,6 +21,8 @@ from dfs.client.download.download import FileDownload
 from dfs.client.errors import ClusterFull, LocalFileChanged, LocalFileError
 from dfs.client.folders import is_marker
 from dfs.client.progress import Meter
+from dfs.client.results import Ended as Ended  # programs import these two from here
+from dfs.client.results import Pair as Pair
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import HeldSource, get_small, open_small, read_local
@@ -51,25 +53,6 @@ READ_AHEAD = 16
 
 MOST_HELD = 1 << 20
 """Bytes up to which a local file counts as small: it is read whole, and uploaded beside others."""
-
-
-@frozen
-class Pair:
-    """A file of this machine and its name in the cluster."""
-
-    path: str
-    name: str
-
-
-@frozen
-class Ended:
-    """What became of one file: ``error`` is None where all went well, ``skipped`` where it was so before."""
-
-    name: str
-    path: str
-    size: int
-    skipped: bool
-    error: DFSError | None
 
 
 OnFileDone = Callable[[Ended], None]

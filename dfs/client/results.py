@@ -6,6 +6,8 @@ from typing import Literal
 
 from attrs import frozen
 
+from dfs.protocol.errors import DFSError
+
 
 @frozen
 class UploadResult:
@@ -40,6 +42,25 @@ class DownloadResult:
     seconds: float
     path: str
     short_circuit: int = 0
+
+
+@frozen
+class Pair:
+    """A file of this machine and its name in the cluster."""
+
+    path: str
+    name: str
+
+
+@frozen
+class Ended:
+    """What became of one file: ``error`` is None where all went well, ``skipped`` where it was so before."""
+
+    name: str
+    path: str
+    size: int
+    skipped: bool
+    error: DFSError | None
 
 
 @frozen
@@ -89,6 +110,35 @@ class ImportResult:
     expired: int = 0
     own: int = 0
     left_out: tuple[str, ...] = ()
+
+
+@frozen
+class MirrorStatus:
+    """A mirror, and how far it is.
+
+    :ivar user: who may run it, besides admins.
+    :ivar target: where it last ran to, or "".
+    :ivar state: ``behind`` if the lag is longer than ``alarm_seconds``.
+    :ivar lag_seconds: the age of the oldest change that has not been copied, or 0.
+    :ivar copied_up_to_ms: the target has the folder as it was at this time.  None before the first round has ended.
+    :ivar refused: how many names could not be copied or deleted.  They are tried again.
+    :ivar held_deletes: how many deletes wait for :meth:`Mirrors.confirm`.
+    :ivar problem: why the last round failed, or "".
+    :ivar keeps_past: whether the target has snapshots, a window or versions.  None if that is not known.
+    """
+
+    name: str
+    folder: str
+    user: str
+    target: str
+    state: Literal["current", "copying", "first round", "behind"]
+    lag_seconds: float
+    alarm_seconds: float
+    copied_up_to_ms: int | None
+    refused: int
+    held_deletes: int
+    problem: str
+    keeps_past: bool | None = None
 
 
 @frozen

@@ -13,6 +13,9 @@ from dfs.client.destination import FileDestination
 from dfs.client.download import download, shards
 from dfs.client.download.receive import ChunkSink
 from dfs.client.errors import ChunkUnreadable, LocalFileError
+from dfs.client.sync import cluster as to_cluster
+from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.options import TransferOptions
 from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
 from dfs.metaserver.requests import policies
@@ -22,9 +25,6 @@ from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.world.host import World
-from dfs.sync import cluster as to_cluster
-from dfs.sync.compare import Change, Entry
-from dfs.sync.options import TransferOptions
 
 KIB, MIB = 1 << 10, 1 << 20
 DATA = Random(1).randbytes(9 * MIB + 70_001)

@@ -16,8 +16,8 @@ from dfs.cli.mirror import Journal, mirror_options, setup_of
 from dfs.cli.output import Bar, printable
 from dfs.cli.parse import parse
 from dfs.client.logins import Login
+from dfs.client.sync.mirror.run import Runner
 from dfs.runtime.interfaces import Runtime
-from dfs.sync.mirror.run import Runner
 
 _log = Logger()
 

@@ -25,7 +25,7 @@ main()
 HEAVY = {
     "construct", "Crypto", "h11", "difflib", "tomllib", "email", "http.client", "urllib.request", "importlib.metadata",
     "cryptography.x509", "twisted.web", "twisted.application", "dfs.metaserver", "dfs.chunkserver", "dfs.gateway",
-    "dfs.raft", "dfs.kv", "dfs.cli.serve", "dfs.cli.sync", "dfs.sync",
+    "dfs.raft", "dfs.kv", "dfs.cli.serve", "dfs.cli.sync", "dfs.client.sync",
 }  # fmt: skip
 
 

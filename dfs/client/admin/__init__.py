@@ -3,6 +3,7 @@
 - :mod:`~dfs.client.admin.status`: how the cluster stands, also without a leader;
   :mod:`~dfs.client.admin.monitor` adds every server's counters, :mod:`~dfs.client.admin.prometheus` writes them;
 - :mod:`~dfs.client.admin.notify`: who is told of problems;
+- :mod:`~dfs.client.admin.mirrors`: which mirrors there are, and how far each is;
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
   :mod:`~dfs.client.admin.invitations`: how a machine joins;

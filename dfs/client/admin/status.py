@@ -15,12 +15,13 @@ from attrs import asdict, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
+from dfs.client.admin.mirrors import status_of
 from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.client.health.layout import disk_versions
 from dfs.client.health.words import in_order
-from dfs.client.mirrors import MirrorStatus, status_of
+from dfs.client.results import MirrorStatus
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
@@ -59,9 +60,7 @@ START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl
 GRACE = 0.5  # seconds that the others have once one has answered
 
 
-async def ask(
-    runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None
-) -> Answer:
+async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None) -> Answer:
     """
     Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError if no answer comes
     in time.
@@ -107,9 +106,7 @@ async def ask_all(
     return views + await _ask_each(runtime, sorted(named - {*addresses, ""}), problems, via)
 
 
-async def _ask_each(
-    runtime: Runtime, addresses: list[str], problems: dict[str, str], via: Via
-) -> list[Status]:
+async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, str], via: Via) -> list[Status]:
     views: list[Status] = []
     if not addresses:
         return views

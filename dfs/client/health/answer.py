@@ -10,7 +10,7 @@ from attrs import frozen
 
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import joined
-from dfs.client.mirrors import MirrorStatus
+from dfs.client.results import MirrorStatus
 from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse
 from dfs.protocol.redundancy import Scheme
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from attrs import field, frozen
 
 from dfs.client.health.layout import Layout
-from dfs.client.mirrors import MirrorStatus
+from dfs.client.results import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 

@@ -1,5 +1,5 @@
 """A former path of these classes, for programs that import them from here."""
 
-from dfs.client.many import Ended, Pair
+from dfs.client.results import Ended, Pair
 
 __all__ = ["Ended", "Pair"]

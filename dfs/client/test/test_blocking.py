@@ -132,7 +132,7 @@ class SameCallsTests(SynchronousTestCase):
         """`api`, `blocking` and `aio` offer the same calls, apart from those that doc/python.md names."""
 
         def calls(cls: type) -> set[str]:
-            return {name for name in vars(cls) if not name.startswith("_")}
+            return {name for name in dir(cls) if not name.startswith("_")}
 
         shared = calls(api.Client) - {"acting_as", "change_login", "fenced_by", "login", "obstacle", "reopen"}
         self.assertEqual(calls(aio.AsyncioClient), shared)

@@ -13,6 +13,7 @@ PATHS = {
     "dfs.client.fsck": "Report",
     "dfs.client.many": "Ended Pair",
     "dfs.client.membership": "Membership",
+    "dfs.client.mirrors": "MirrorStatus Mirrors",
     "dfs.client.operating": "Operator",
     "dfs.client.progress": "Progress",
     "dfs.client.reading": "RemoteFile",

@@ -5,13 +5,13 @@ from copy import deepcopy
 
 from dfs.client.iam.public import nearest_public
 from dfs.client.s3_metadata import with_tags
+from dfs.client.sync.importing.users import UsersReport, import_users
 from dfs.gateway.minio.api import MAX_BODY, PREFIX
 from dfs.gateway.test.attempts import allowed, policy, statement
 from dfs.gateway.test.fuzz_iam import EXPORT, KEY, archive_of
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.protocol.messages import BUILT_IN, KeySettings, KeyTerms, NamedPolicy, Right
-from dfs.sync.importing.users import UsersReport, import_users
 
 ANN, SERVICE = ("ann", "ann-secret"), ("svc", "svc-secret")
 

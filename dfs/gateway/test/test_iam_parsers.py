@@ -12,6 +12,7 @@ from dfs.client.iam.actions import NAMES
 from dfs.client.iam.document import ARN
 from dfs.client.iam.policies import exact_policy, nearest_policy, policy_text
 from dfs.client.iam.public import nearest_public
+from dfs.client.sync.importing.iam_export import MAX_MEMBER, read_export
 from dfs.gateway.minio.sealing import FRAGMENT, HEAD, TAG, Seal
 from dfs.gateway.test import fuzz_iam
 from dfs.gateway.test.attempts import policy, statement
@@ -20,7 +21,6 @@ from dfs.metaserver.access.body_keys import derive
 from dfs.metaserver.tables.policy_rights import narrowed, with_policies
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import BUILT_IN, Action, Right, Rule, User
-from dfs.sync.importing.iam_export import MAX_MEMBER, read_export
 
 FROM_MC = bytes.fromhex(
     "a6eaecb171ad7197b9c64e656976c91832c493da1507e7c77699df60f3f6e09800ee14546cf9c9d34662aa4d951e65646483c0853c0e2785"

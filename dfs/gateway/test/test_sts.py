@@ -11,7 +11,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from urllib3 import encode_multipart_formdata
 
-from dfs.client.api import MAX_TEMPORARY
+from dfs.client.base import MAX_TEMPORARY
 from dfs.client.context import Context
 from dfs.client.errors import BadName, PermissionDenied
 from dfs.client.small.coalesce import Coalescer
@@ -232,6 +232,7 @@ class AssumeRoleTests(TemporaryKeyCase):
 
     def test_displaced_clients_are_freed(self):
         """They do not wait for a full collection of garbage, which is rare in a gateway."""
+
         def live():
             return sum(type(each) in (Context, Coalescer) for each in gc.get_objects())
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import nullcontext
 
 from dfs.client.api import Client
+from dfs.client.sync.mirror.options import INTERVAL, Setup
+from dfs.client.sync.mirror.recover import promote, restore
+from dfs.client.sync.mirror.state import STATE, decode
+from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Moment, Schedule
 from dfs.simulation.mirror.events import CHANGES, PATIENCE, Owner
 from dfs.simulation.mirror.sites import COPY, TRANSFER
 from dfs.simulation.world.dice import Dice
-from dfs.sync.mirror.options import INTERVAL, Setup
-from dfs.sync.mirror.recover import promote, restore
-from dfs.sync.mirror.state import STATE, decode
-from dfs.sync.options import SCHEME
 
 SCHEDULES = Schedule(20_000, 3, True), Schedule(60_000, 2, True)
 """In most runs these stand for the mirror's own, whose shortest period is longer than a run."""

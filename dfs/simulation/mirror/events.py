@@ -11,11 +11,11 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import BadRequest, PreconditionFailed
+from dfs.client.sync.mirror.options import INTERVAL
+from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.simulation.mirror.folder import Folder, paths_of
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.world.dice import Dice
-from dfs.sync.mirror.options import INTERVAL
-from dfs.sync.mirror.rounds import MASS_DELETE
 
 PATIENCE = 300.0
 """Seconds within which the mirror does what is due, if no further fault is drawn."""

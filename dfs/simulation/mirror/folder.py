@@ -9,8 +9,8 @@ from attrs import frozen
 
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
+from dfs.client.sync.mirror.state import OWN_FILES
 from dfs.simulation.mirror.sites import FOLDER, Sites
-from dfs.sync.mirror.state import OWN_FILES
 
 Tree = Mapping[str, bytes]
 """The content of each path."""

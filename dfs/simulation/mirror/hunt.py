@@ -12,6 +12,8 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
+from dfs.client.sync.mirror.options import INTERVAL
+from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.runtime.errors import CommandFailed
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.mirror.ages import Ages
@@ -23,8 +25,6 @@ from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
-from dfs.sync.mirror.options import INTERVAL
-from dfs.sync.mirror.rounds import MASS_DELETE
 
 STEPS = 10
 PAUSES = (0.1, 2.0, INTERVAL, 1.5 * INTERVAL)

@@ -12,6 +12,9 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.concurrency import pause
+from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.security.logins import Login
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import raft_term
@@ -20,9 +23,6 @@ from dfs.simulation.faults import Faults, network, processes
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import SimulatedHost, World
-from dfs.sync.mirror.options import MirrorOptions, Setup
-from dfs.sync.mirror.run import Runner
-from dfs.sync.options import SCHEME, TransferOptions
 
 NAME = "offsite"
 FOLDER = "photos/"

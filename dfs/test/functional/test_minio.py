@@ -10,8 +10,8 @@ from pathlib import Path
 from random import Random
 
 from dfs.cli.cluster.config import free_ports
+from dfs.client.sync.test.test_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
 from dfs.gateway.test.clients import boto_client
-from dfs.sync.test.test_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase, end
 
 DOC = Path(__file__).parents[3] / "doc"

@@ -8,10 +8,10 @@ import subprocess
 import sys
 from http.client import HTTPConnection
 
+from dfs.client.sync.importing.test import estate
+from dfs.client.sync.test.proxy import Proxy
+from dfs.client.sync.test.test_s3 import LARGE, aws_environment, put_in_parts
 from dfs.gateway.test.clients import boto_client
-from dfs.sync.importing.test import estate
-from dfs.sync.test.proxy import Proxy
-from dfs.sync.test.test_s3 import LARGE, aws_environment, put_in_parts
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
@@ -89,7 +89,7 @@ class ImportTests(ServeCase, GuideCase):
         self.serve(2, self.disks("second"))
         script = f"""if True:
             from dfs.client import blocking
-            from dfs.sync.importing import source
+            from dfs.client.sync.importing import source
             source.PAGE = 3
             with blocking.connect("{self.address(2)}:7001") as fs:
                 print(fs.import_from("{self.url}").updated)

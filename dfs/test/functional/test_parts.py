@@ -7,7 +7,7 @@ from pathlib import Path
 from subprocess import PIPE
 
 from dfs.client.errors import PreconditionFailed
-from dfs.sync.run import Sync
+from dfs.client.sync.run import Sync
 from dfs.test.functional.cluster import RealClusterCase
 
 SCRIPT = """

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
+from dfs.client.sync.test.test_s3 import LARGE, aws_environment
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.clients.installed import programs
-from dfs.sync.test.test_s3 import LARGE, aws_environment
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
 
 GOOD = {"a.jpg": b"a", "2026/b é.jpg": b"b", "gone": b"gone", "film": LARGE * 3}

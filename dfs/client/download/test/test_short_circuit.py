@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import alsoProvides
 
-from dfs.client.api import ClientOptions, make_context
+from dfs.client.base import ClientOptions, make_context
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.short_circuit import HELD_OFF, PIECE, Copy, ShortCircuit
 from dfs.client.errors import LocalFileError

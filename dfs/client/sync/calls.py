@@ -1,0 +1,199 @@
+"""``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy.  Client and Mirrors document them.
+
+A program gets only DFSErrors.  It is not told of each failure unless it asks, so a call that had one raises Incomplete.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, nullcontext
+from typing import Any
+
+from attrs import evolve
+from twisted.logger import Logger
+
+from dfs.client import logins
+from dfs.client.base import BaseClient, ClientOptions, find_meta, make_context
+from dfs.client.context import Context
+from dfs.client.errors import BadRequest, DFSError, FileNotFound, Incomplete, LocalFileError, PermissionDenied
+from dfs.client.health.words import count
+from dfs.client.many import Ended, OnFileDone
+from dfs.client.names import check_parallel
+from dfs.client.progress import Observer, Progress
+from dfs.client.results import CheckResult, ImportResult, Mismatch, RoundResult, SyncResult
+from dfs.client.sync import sides
+from dfs.client.sync.importing.options import ImportObserver, ImportOptions
+from dfs.client.sync.importing.run import run_import
+from dfs.client.sync.mirror.check import check
+from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
+from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.observer import SyncObserver
+from dfs.client.sync.options import SyncOptions, TransferOptions
+from dfs.client.walk import Skipped
+from dfs.protocol.security.logins import Login
+from dfs.runtime.errors import CommandFailed, UsageError
+
+_log = Logger()
+
+MAX_WARNINGS = 100
+ERRORS: dict[int, type[DFSError]] = {2: BadRequest, 3: FileNotFound, 7: PermissionDenied}
+
+
+class Recorder(SyncObserver):
+    """Keeps the sums, and calls the program's functions."""
+
+    def __init__(
+        self, told: OnFileDone | None = None, found: Callable[[Mismatch], None] | None = None,
+        progress: Observer | None = None,
+    ) -> None:  # fmt: skip
+        self._told, self._found, self._progress = told, found, progress
+        self._counts: Counter[str] = Counter()
+        self._warnings: list[str] = []
+        self._first: Ended | None = None  # failure
+
+    def differs(self, found: Mismatch) -> None:
+        self._counts["differing"] += 1
+        if self._found:
+            self._found(found)
+
+    def progress(self, progress: Progress) -> None:
+        if self._progress:
+            self._progress(progress)
+
+    def ended(self, end: Ended) -> None:
+        if end.error is not None:
+            self._first = self._first or end
+            self._counts["failed"] += 1
+        else:
+            self._counts.update({"skipped": 1} if end.skipped else {"files": 1, "bytes": end.size})
+        if self._told:
+            self._told(end)
+
+    def deleted(self, path: str) -> None:
+        self._counts["deleted"] += 1
+
+    def failed(self, name: str, error: DFSError) -> None:
+        self.ended(Ended(name, "", 0, False, error))
+
+    def skipped(self, path: Skipped) -> None:
+        if path.failed:
+            self.failed(path.path, LocalFileError(f"it {path.why}", path.hint))
+        else:
+            self.warn(f"{path.path} {path.why}")
+
+    def warn(self, message: str, hint: str = "") -> None:
+        if len(self._warnings) < MAX_WARNINGS:
+            self._warnings.append(f"{message}; {hint}" if hint else message)
+
+    def result(self) -> SyncResult:
+        """The totals of the sync.  Raises Incomplete if any name failed."""
+        if self._first and (error := self._first.error):
+            failed = count(self._counts["failed"], "name")
+            raise Incomplete(f"{failed} failed; {self._first.name}: {error.message}", error.hint)
+        return SyncResult(**self._counts, warnings=tuple(self._warnings))
+
+
+class MirrorRecorder(Recorder):
+    """A mirror may run for ever, so no result could carry its warnings and outages.  They are logged."""
+
+    def warn(self, message: str, hint: str = "") -> None:
+        _log.warn("{text}", text=f"{message}; {hint}" if hint else message)
+
+    def problem(self, error: DFSError, hint: str) -> None:
+        self.warn(error.message, hint)
+
+
+class ImportRecorder(Recorder, ImportObserver):
+    def __init__(self, *functions: Any) -> None:
+        super().__init__(*functions)
+        self.updates = 0
+        self.omissions: list[str] = []
+
+    def left_out(self, sentence: str) -> None:
+        self.omissions.append(sentence)
+
+    def updated(self, name: str) -> None:
+        self.updates += 1
+
+
+@contextmanager
+def _as_dfs_errors() -> Iterator[None]:
+    try:
+        yield
+    except UsageError as error:
+        raise BadRequest(str(error), error.hint) from None
+    except CommandFailed as error:
+        raise ERRORS.get(error.exit_code, DFSError)(error.message, error.hint) from None
+
+
+def transfer_options(context: Context, parallel: int | None, **more: Any) -> TransferOptions:
+    if parallel is not None:
+        check_parallel(parallel)
+    return TransferOptions(parallel, patience=context.patience, **more)
+
+
+async def sync(
+    client: BaseClient, context: Context, paths: Iterable[str | os.PathLike[str]], delete: bool, dry_run: bool,
+    exclude: Iterable[str], transfer: TransferOptions, recorder: Recorder,
+) -> SyncResult:  # fmt: skip
+    source, target = (each if isinstance(each, str) else os.path.abspath(each) for each in paths)
+    patterns, when = (exclude,) if isinstance(exclude, str) else tuple(exclude), context.when
+    with _as_dfs_errors():
+        is_partial = when is not None and when.exact_in is None
+        options = SyncOptions(source, target, delete, dry_run, patterns, when is not None, is_partial, transfer)
+        await sides.sync(client, options, context.runtime, recorder)
+    return recorder.result()
+
+
+async def import_from(
+    client: BaseClient, context: Context, url: str, buckets: Iterable[str], recorder: ImportRecorder, **more: Any
+) -> ImportResult:
+    with _as_dfs_errors():
+        options = ImportOptions(url, (buckets,) if isinstance(buckets, str) else tuple(buckets), **more)
+        compared = await run_import(client, options, context.runtime, recorder)
+    done = recorder.result()
+    if compared.differing and not options.dry_run:
+        hint = "; ".join(done.warnings) or "if the source is in use, stop its writers and import again"
+        raise Incomplete(f"the source and dfs differ in {count(compared.differing, 'name')}", hint)
+    return evolve(
+        compared, copied=done.files, bytes=done.bytes, updated=recorder.updates, deleted=done.deleted,
+        left_out=tuple(recorder.omissions),
+    )  # fmt: skip
+
+
+def _connect(context: Context, login: Login | str | None) -> Connect:
+    """A function that connects to the cluster of ``login``, or else to the caller's own."""
+    if not login:
+        return lambda: nullcontext(BaseClient(context))
+    found = logins.given(login)
+    assert found is not None
+    options = ClientOptions(context.patience, state_folder=context.state_folder, login=found)
+    return lambda: BaseClient(make_context(find_meta(found.meta), context.runtime, context.disk, options))
+
+
+def _setup(
+    context: Context, place: str, source_login: Login | str | None, target_login: Login | str | None,
+    transfer: TransferOptions, recorder: Recorder,
+) -> Setup:  # fmt: skip
+    check_logins(place, transfer, bool(target_login), bool(source_login), "source_login or target_login")
+    return Setup(context.runtime, _connect(context, source_login), _connect(context, target_login), recorder, transfer)
+
+
+async def run_mirror(
+    context: Context, name: str, target: str, source_login: Login | str | None, target_login: Login | str | None,
+    transfer: TransferOptions, recorder: Recorder, **options: Any,
+) -> RoundResult:  # fmt: skip
+    with _as_dfs_errors():
+        setup = _setup(context, target, source_login, target_login, transfer, recorder)
+        return await Runner(setup, MirrorOptions(name, target, **options)).run()
+
+
+async def check_mirror(
+    context: Context, name: str, target: str, source_login: Login | str | None, target_login: Login | str | None,
+    transfer: TransferOptions, recorder: Recorder, repair: bool,
+) -> CheckResult:  # fmt: skip
+    with _as_dfs_errors():
+        setup = _setup(context, target, source_login, target_login, transfer, recorder)
+        return await check(setup, name, target, repair)

@@ -1,0 +1,113 @@
+"""The route from the cluster to a folder of another one."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+
+from attrs import field, frozen
+from twisted.internet.defer import CancelledError, Deferred
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import ByteSemaphore
+from dfs.client.errors import DFSError, FileNotFound, Unavailable
+from dfs.client.remote_file import RemoteFile
+from dfs.client.sync import objects
+from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.route import PIECE, FlatRoute
+from dfs.client.upload.begin import LARGE_CHUNK_SIZE
+from dfs.protocol.messages import FileInfo
+
+AHEAD = 12 << 20
+"""Bytes of a large file that are read while the target takes the ones before.  That keeps a far link busy."""
+
+LARGE_CHUNKS = 64 << 20
+"""Bytes of one chunk each of the files with large chunks that are copied at once.  A copy holds about three chunks."""
+
+
+@frozen
+class ToCluster(FlatRoute):
+    """Copies files to ``target_prefix`` in the cluster of ``target``.  A copy of a plain file is cut into the same
+    chunks, so it has the same digest.  Its redundancy is that of its own folder."""
+
+    target: BaseClient
+    target_prefix: str
+    repairs: bool = False
+    _large: ByteSemaphore = field(init=False, eq=False, factory=lambda: ByteSemaphore(LARGE_CHUNKS))
+
+    async def remove(self, change: Change) -> bool:
+        with suppress(FileNotFound):
+            await self.target.delete(self.target_prefix + change.path)
+        return True
+
+    async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
+        assert one.info is not None
+        assert other.info is not None
+        if _described(one.info) != _described(other.info):
+            return False
+        if not self.options.checksum:
+            return objects.has_bytes_of(other.info, one.info)
+        try:
+            ours, theirs = await self.client.open(one.info.name), await self.target.open(other.info.name)
+            for offset in range(0, ours.size, PIECE):
+                if await ours.read_range(offset, PIECE) != await theirs.read_range(offset, PIECE):
+                    return False
+        except Unavailable:
+            raise
+        except DFSError:
+            return False
+        return ours.size == theirs.size
+
+    async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        info, copy = change.entry.info, partial(self._copy_now, change, advance)
+        if info is None or info.chunk_size <= LARGE_CHUNK_SIZE:
+            return await copy()
+        return await self._large.holding(min(info.size, info.chunk_size), copy)
+
+    async def _copy_now(self, change: Change, advance: Callable[[int], None]) -> int:
+        async with await self.client.open(self.prefix + change.path) as file:
+            info, name = file.info, self.target_prefix + change.path
+            properties, former = objects.for_other_cluster(info), change.former and change.former.info
+            properties = objects.as_repaired(properties) if self.repairs else properties
+            if former and not self.options.checksum and objects.has_bytes_of(former, info):
+                await self.target.set_properties(name, properties, if_version=former.file_id)
+                return 0
+            reads: deque[Deferred[bytes]] = deque()
+            pieces = self._pieces(file, reads, advance)
+            try:
+                await self.target.upload(
+                    b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
+                    properties=lambda: properties,  # from a function, so that the ETag is kept
+                    replication=self.options.replication, chunk_size=info.chunk_size if info.count else None,
+                )  # fmt: skip
+            finally:
+                for unwanted in list(reads):
+                    unwanted.addErrback(lambda failure: failure.trap(DFSError, CancelledError)).cancel()
+            return file.size
+
+    async def _pieces(
+        self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None]
+    ) -> AsyncIterator[bytes]:
+        """:param reads: holds the reads that are under way and not yet waited for."""
+        length = max(PIECE, file.info.chunk_size)
+        offsets = iter(range(0, file.size, length))
+        ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, AHEAD // length)  # the upload holds one more
+        while True:
+            for offset in islice(offsets, ahead - len(reads)):
+                reads.append(Deferred.fromCoroutine(self._read(file, offset, length)))
+            if not reads:
+                return
+            piece = await reads.popleft()
+            advance(len(piece))
+            yield piece
+
+    def _small_at_once(self) -> int:
+        return self.options.small_files
+
+
+def _described(info: FileInfo) -> object:
+    properties = objects.for_other_cluster(info)
+    return properties.modified_ns, objects.essence(properties)

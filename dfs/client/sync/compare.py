@@ -1,0 +1,388 @@
+"""How two sides differ.
+
+A disk is compared folder by folder, so only the names of the folders on one path are held in memory.  No link is
+followed.  A bucket has flat names, as the cluster has, so their two sorted listings are merged.  That takes one request
+for a thousand names however many folders there are, and keeps names that no disk could hold, such as ``a//b``.
+"""
+
+from __future__ import annotations
+
+import os
+import stat as modes
+import unicodedata
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from typing import Any, Literal
+
+from attrs import define, evolve, frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import gather
+from dfs.client.download.download import is_partial
+from dfs.client.errors import BadName, DFSError, LocalFileError
+from dfs.client.names import check_name
+from dfs.client.sync.exclude import Excludes
+from dfs.client.upload.sources import known_properties
+from dfs.client.walk import Skipped, owner_of
+from dfs.disk.real import PERMISSIONS
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import LINK, Properties
+
+OTHERS = 0o077
+"""The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
+
+BATCH = 256
+"""Names of flat sides that are compared side by side."""
+
+USUAL = (0o055, 0o075)
+"""With these a folder needs no marker in the cluster."""
+
+
+@frozen
+class Entry:
+    """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides.
+
+    A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
+    One of the past has a ``version``.
+    """
+
+    size: int = 0
+    modified_ns: int = 0
+    mode: int = 0
+    link: str = ""
+    info: FileInfo | None = None
+    skipped: Skipped | None = None
+    etag: str = ""
+    headers: Mapping[str, str] | None = None
+    version: str = ""
+
+
+Level = dict[str, Entry]
+"""By name; that of a folder ends in ``/``.  The name "" is the folder itself, if it would be there without files."""
+
+
+@frozen
+class Change:
+    """What a sync does with one path.  ``path`` is relative to both folders."""
+
+    action: Literal["copy", "delete", "same"]
+    path: str
+    entry: Entry
+    former: Entry | None = None
+
+    @property
+    def kind(self) -> Literal["missing", "different", "extra"]:
+        """What is wrong with the target, unless the action is "same"."""
+        return "extra" if self.action == "delete" else "different" if self.former else "missing"
+
+
+@frozen
+class Swap:
+    """What the target has at ``path`` is of another kind.  It goes by ``removals`` once all ``copies`` are made."""
+
+    path: str
+    removals: AsyncIterator[Change]
+    copies: AsyncIterator[Step]
+
+
+Step = Change | Swap | Skipped
+
+
+def local_level(folder: str, mounts: Collection[str]) -> Level:
+    """The entries of a local folder by name, with "" for the folder itself.  Blocks."""
+    if owner := owner_of(folder, mounts):
+        return {"": Entry(skipped=Skipped(folder, f"is {owner} and is left out"))}
+    try:
+        with os.scandir(folder) as found:
+            itself = Entry(mode=known_properties(0, modes.S_IMODE(os.stat(folder).st_mode)).mode)
+            return {"": itself, **dict(_local_entry(each) for each in found if not is_partial(each.name))}
+    except OSError as error:
+        return {"": _unreadable(folder, error)}
+
+
+def _unreadable(path: str, error: OSError) -> Entry:
+    return Entry(skipped=Skipped(path, f"cannot be read: {error.strerror}", True, "check its permissions"))
+
+
+def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
+    try:
+        stat = found.stat(follow_symlinks=False)
+        link = os.readlink(found.path) if modes.S_ISLNK(stat.st_mode) else ""
+        check_name(found.name)
+        check_name(link or found.name)
+    except OSError as error:
+        return found.name, _unreadable(found.path, error)
+    except BadName:
+        return found.name, Entry(skipped=Skipped(found.path, "has a name that is not valid UTF-8", True, "rename it"))
+    if link:
+        return found.name, Entry(link=link)
+    if modes.S_ISDIR(stat.st_mode):
+        return f"{found.name}/", Entry()
+    if modes.S_ISREG(stat.st_mode):
+        known = known_properties(stat.st_mtime_ns, modes.S_IMODE(stat.st_mode))
+        return found.name, Entry(stat.st_size, known.modified_ns, known.mode)
+    return found.name, Entry(skipped=Skipped(found.path, "is not a regular file"))
+
+
+async def stored_level(client: BaseClient, folder: str) -> Level:
+    """A file that was stored without a time has that of its upload."""
+    level: Level = {}
+    after = ""
+    while True:
+        page = await client.folders.page(folder, after=after)
+        found = dict.fromkeys(page.folders, Entry())
+        for info in page.files:
+            given = info.properties or Properties()
+            kept = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
+            link = kept.get(LINK)
+            size = 0 if link else info.size
+            found[info.name] = Entry(size, kept.modified_ns, kept.mode, link, evolve(info, properties=kept))
+        for name, entry in found.items():
+            own = name.removeprefix(folder)
+            if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
+                own, entry = (
+                    own or "/",
+                    Entry(skipped=Skipped(name, "cannot be the name of a local file", True, "rename it")),
+                )
+            level[own] = entry
+        if not page.token or not found:
+            return level
+        after = max(found)
+
+
+def always(path: str) -> bool:
+    return True
+
+
+def _folded(name: str) -> str:
+    """What the spellings of a name have in common on a disk that ignores case."""
+    return unicodedata.normalize("NFC", name.removesuffix("/")).casefold()
+
+
+@frozen
+class TreeComparison:
+    """:ivar source, target: give the level of a relative path.
+    :ivar makes_folders: the target needs each folder made, not just the empty ones.
+    :ivar checksum: size and time do not prove that files are the same.
+    :ivar copies: a file of the cluster that has fewer is stored again.
+    :ivar is_visible: whether the source would list a path if it had it.  Only such paths are deleted.
+    :ivar exists: whether the target finds a path.  It is given for a disk, which may ignore case.
+    :ivar has_same_bytes: compares a local file for ``checksum``.  Without it, that is left to the copy.
+    """
+
+    source: Callable[[str], Awaitable[Level]]
+    target: Callable[[str], Awaitable[Level]]
+    makes_folders: bool
+    delete: bool
+    checksum: bool
+    exclude: Excludes
+    copies: int = 0
+    is_visible: Callable[[str], bool] = always
+    exists: Callable[[str], Awaitable[bool]] | None = None
+    has_same_bytes: Callable[[str, FileInfo], Awaitable[bool]] | None = None
+
+    async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
+        """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
+        file is made even if all in it is left out."""
+        source, target = await self.source(folder), {} if is_new else await self.target(folder)
+        is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
+        itself, made = source.pop("", Entry()), target.pop("", None)
+        if skipped := itself.skipped or (made.skipped if made else None):
+            yield skipped
+            return
+        await self._respell(folder, source, target)
+        is_unusual = itself.mode & OTHERS not in USUAL  # only a marker can say so
+        if folder and not is_made and (self.makes_folders or replaces or is_unusual or not source):
+            yield Change("copy", folder, Entry(mode=itself.mode))
+        elif folder and made and itself.mode and ((itself.mode ^ made.mode) & OTHERS if made.mode else is_unusual):
+            yield Change("copy", folder, Entry(mode=itself.mode), made)
+        for name, entry in sorted(source.items()):
+            path, former, twin = folder + name, target.get(name), _twin(name)
+            if self.exclude.match(path):
+                continue
+            if skipped := entry.skipped or (former.skipped if former else None):
+                yield skipped
+                continue
+            if f"{name}/" in source:
+                yield Skipped(path, "is both a file and a folder", True, "rename the file")
+                continue
+            if twin in target:
+                if not self.delete or await self._is_spared(folder + twin, target[twin]):
+                    hint = "remove one" if self.delete else "remove one, or add --delete"
+                    yield Skipped(path, "is a folder on one side only", True, hint)
+                    continue
+                if name.endswith("/") and (skipped := (await self.source(path)).get("", Entry()).skipped):
+                    yield skipped
+                    continue
+                copies = self._copies(path, entry, former, replaces=True)
+                yield Swap(path, self._removals(folder + twin, target[twin]), copies)
+                continue
+            async for change in self._copies(path, entry, former):
+                yield change
+        for name, entry in sorted(target.items()) if self.delete else ():
+            if name not in source and _twin(name) not in source:
+                async for removal in self._removals(folder + name, entry):
+                    yield removal
+
+    async def would_empty(self) -> bool:
+        """Whether the source has nothing to copy while the target has something to delete.  A disk that is new or not
+        mounted looks like that."""
+
+        def has_any(level: Level) -> bool:
+            return any(name not in ("", "lost+found/") and not self.exclude.match(name) for name in level)
+
+        return not has_any(await self.source("")) and has_any(await self.target(""))
+
+    async def _respell(self, folder: str, source: Level, target: Level) -> None:
+        """Where the disk takes a name of the source for one that it spells otherwise, they are the same file.  Without
+        this the file would be written under one spelling, and then deleted under the other."""
+        missing = [name for name in source if name not in target and _twin(name) not in target]
+        spelled = {_folded(name): name for name in target} if missing and self.exists else {}
+        for name in missing:
+            other = spelled.get(_folded(name))
+            if other and self.exists and await self.exists(folder + name.removesuffix("/")):
+                if other in source or _twin(other) in source or other not in target:
+                    why = f"differs from {other!r} only in case, and this disk cannot hold both"
+                    source[name] = Entry(skipped=Skipped(folder + name, why, True, "rename one of them"))
+                else:
+                    target[name if name.endswith("/") == other.endswith("/") else _twin(name)] = target.pop(other)
+
+    async def _copies(
+        self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
+    ) -> AsyncIterator[Step]:
+        if path.endswith("/"):
+            async for change in self.changes(path, former is None, replaces):
+                yield change
+        else:
+            try:
+                is_same = former is not None and await self._is_same(path, entry, former)
+            except LocalFileError as error:
+                yield Skipped(path, f"was not compared: {error.message}", True, error.hint)
+            else:
+                yield Change("same" if is_same else "copy", path, entry, former)
+
+    async def _is_spared(self, path: str, entry: Entry) -> bool:
+        """Whether a path, or anything below it, must not be deleted."""
+        if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
+            return True
+        for name, each in (await self.target(path)).items() if path.endswith("/") else ():
+            if each.skipped or (name and await self._is_spared(path + name, each)):
+                return True
+        return False
+
+    async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
+        """A folder comes after what is in it."""
+        if entry.skipped or self.exclude.match(path):
+            return
+        if not path.endswith("/"):
+            if self.is_visible(path):
+                yield Change("delete", path, entry)
+            return
+        level = await self.target(path)
+        itself = level.pop("", None)
+        for name, each in sorted(level.items()):
+            async for change in self._removals(path + name, each):
+                yield change
+        if itself is not None and not itself.skipped and self.is_visible(path):
+            yield Change("delete", path, itself)
+
+    async def _is_same(self, path: str, one: Entry, other: Entry) -> bool:
+        if other.info and other.info.replication < self.copies:
+            return False
+        if one.link or other.link:
+            return one.link == other.link
+        has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS
+        if not has_mode or (one.size, one.modified_ns) != (other.size, other.modified_ns):
+            return False
+        if self.checksum and self.has_same_bytes and (info := one.info or other.info):
+            return await self.has_same_bytes(path, info)
+        return not self.checksum
+
+
+def _twin(name: str) -> str:
+    """The folder of a file's name, and the other way round."""
+    return name[:-1] if name.endswith("/") else f"{name}/"
+
+
+Listing = AsyncIterator[tuple[str, Entry]]
+"""Paths and their entries, sorted by path."""
+
+
+async def stored_listing(client: BaseClient, prefix: str) -> Listing:
+    """Every file below a prefix."""
+    async for info in client.list(prefix):
+        yield info.name.removeprefix(prefix), Entry(info.size, info=info)
+
+
+@define
+class FlatComparison:
+    """:ivar is_same: judges two entries of one size, which may take a request.  Only the first pass asks it.
+    :ivar top: stands before each path when it is matched with ``exclude``.
+    :ivar is_visible: as in TreeComparison.
+    """
+
+    source: Callable[[], Listing]
+    target: Callable[[], Listing]
+    is_same: Callable[[str, Entry, Entry], Awaitable[bool]]
+    delete: bool
+    exclude: Excludes
+    top: str
+    reactor: Any
+    parallel: int
+    is_visible: Callable[[str], bool] = always
+    _differing: set[int] | None = None  # hashes of the paths for which is_same said no
+
+    async def changes(self, is_new: bool = False) -> AsyncIterator[Step]:
+        """What makes the target like the source."""
+        differing = set[int]() if self._differing is None else self._differing
+        async for batch in self._batches():
+            if self._differing is None:
+                await self._judge([each for each in batch if each.action == "same"], differing)
+            for each in batch:
+                yield evolve(each, action="copy") if each.action == "same" and hash(each.path) in differing else each
+        self._differing = differing
+
+    async def would_empty(self) -> bool:
+        """Whether the source has nothing to copy while the target has something to delete."""
+        return not await anext(self._listed(self.source), None) and bool(await anext(self._listed(self.target), None))
+
+    async def _judge(self, changes: list[Change], differing: set[int]) -> None:
+        async def work() -> None:
+            while changes:
+                change = changes.pop()
+                if not (change.former and await self.is_same(change.path, change.entry, change.former)):
+                    differing.add(hash(change.path))
+
+        await gather(self.reactor, (work() for _ in range(self.parallel)))
+
+    async def _batches(self) -> AsyncIterator[list[Change]]:
+        """Merge the two listings into batches of changes.  At this stage "same" means only equal sizes."""
+        source, target, batch = self._listed(self.source), self._listed(self.target), []
+        new, old = await anext(source, None), await anext(target, None)
+        while new or (old and self.delete):
+            if new and old and new[0] == old[0]:
+                batch.append(Change("same" if new[1].size == old[1].size else "copy", *new, old[1]))
+                new, old = await anext(source, None), await anext(target, None)
+            elif new and (not old or new[0] < old[0]):
+                batch.append(Change("copy", *new))
+                new = await anext(source, None)
+            elif old:
+                batch += [Change("delete", *old)] * (self.delete and self.is_visible(old[0]))
+                old = await anext(target, None)
+            if len(batch) == BATCH:
+                yield batch
+                batch = []
+        yield batch
+
+    async def _listed(self, side: Callable[[], Listing]) -> Listing:
+        """One side's listing, without excluded names and the top folder's marker.  Raises DFSError."""
+        last = None
+        async for path, entry in side():
+            if last is not None and path <= last:  # the merge would take names for missing
+                hint = "only services that list in order can be synced; S3's directory buckets do not"
+                raise DFSError(f"the listing is not sorted: {path!r} came after {last!r}", hint)
+            last = path
+            if (path or entry.size) and not self.exclude.cover(self.top + path):
+                yield path, entry
+
+
+Comparison = TreeComparison | FlatComparison

@@ -1,0 +1,184 @@
+"""The import of one bucket: its folder, its settings, and the passes over its versions."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from contextlib import suppress
+from functools import reduce
+from operator import or_
+from typing import Any
+
+from attrs import evolve
+
+from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
+from dfs.client.health.words import count
+from dfs.client.names import is_bucket_name
+from dfs.client.sync.bucket_settings import SETTINGS, settings_of
+from dfs.client.sync.importing import settings
+from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
+from dfs.client.sync.importing.plan import Planner
+from dfs.client.sync.importing.record import ImportRecord
+from dfs.client.sync.importing.settings import Setting
+from dfs.client.sync.importing.source import SourceBucket
+from dfs.client.sync.importing.versions import Totals, VersionImport
+from dfs.client.sync.s3 import FromBucket
+from dfs.protocol.messages import Rule
+from dfs.protocol.values import Provenance
+from dfs.runtime.units import format_size
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(ascii(value).encode()).hexdigest()[:12]
+
+
+class BucketImport:
+    """Call ``survey``, ``copy`` and ``compare``, in this order.  They raise DFSError if the whole bucket fails.
+
+    :param made_ms: when the bucket was made at the source, or 0.
+    :ivar totals: of the survey, and later of the comparison.
+    """
+
+    def __init__(self, route: FromBucket, made_ms: int, options: ImportOptions, observer: ImportObserver) -> None:
+        self._route, self._options, self._observer = route, options, observer
+        self._client, self._folder, self.name = route.client, route.prefix, route.bucket.name
+        self._record = ImportRecord(int.from_bytes(route.runtime.entropy(8)) or 1, made_ms)
+        self._source = SourceBucket(route.bucket, False, False)
+        self._wanted: list[tuple[Setting[Any], Any]] = []
+        self._exists = False
+        self.totals = Totals()
+
+    async def survey(self) -> None:
+        """Read both sides, and tell what is to be copied."""
+        folder, made_ms = await self._client.folders.info(self._folder), self._record.made_ms
+        self._exists, record = folder.exists, ImportRecord.of(folder.settings.properties) or self._record
+        if made_ms and record.made_ms not in (0, made_ms) and not self._options.force:
+            message = "it was imported from another bucket of this name, or the source has made it anew"
+            raise FileExists(message, f"check the address; {FORCE}")
+        if not is_bucket_name(self.name):
+            self._observer.warn(f"S3 clients will not see {self.name} among the buckets", "`dfs mv` can rename it")
+        self._record = evolve(record, made_ms=made_ms or record.made_ms)
+        await self._read_settings()
+        self.totals = found = await (await self._pass()).survey()
+        if ImportRecord.of(folder.settings.properties) is None:
+            await self._check_own_settings(folder.settings.public.rules(self._folder))
+        steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
+        others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
+        steps += [f"{number:,} {text}" for text, number in others.items() if number]
+        self._observer.tell(f"{self.name}: {', '.join(steps)}")
+        if found.is_mass_delete and not self._options.delete:
+            gone = f"{count(found.gone, 'version')} with {format_size(found.gone_bytes)}"
+            message = f"{self.name}: the source has deleted {gone}. That may be a mistake, so they stay here"
+            self._observer.warn(message, "add --delete to delete them here too")
+
+    async def copy(self, advance: Callable[[int], None]) -> None:
+        """Import the bucket.  A dry run only reports the settings that it would make."""
+        is_real, known = not self._options.dry_run, set(self._record.settings)
+        if is_real:
+            made = Provenance(self._record.made_ms) if self._record.made_ms else None
+            with suppress(FileExists):
+                await self._client.upload(b"", self._folder, provenance=made)
+            self._exists, self._record = True, await self._record.store(self._client, self._folder)
+        await self._make_settings(lambda setting: not setting.is_late or setting.name in known)
+        if is_real and self.totals.has_work:
+            await (await self._pass()).copy(advance, self._may_delete)
+        await self._make_settings(lambda setting: setting.is_late and setting.name not in known)
+        if (unverified := self._route.counts["unverified"]) and not self._options.transfer.checksum:
+            message = f"only the length of {count(unverified, 'version')} of {self.name} was checked, not an MD5"
+            self._observer.warn(message, "--checksum reads both sides again and compares them")
+
+    async def compare(self) -> None:
+        """Versioning or locks may have been enabled during a long copy, so the source is asked again."""
+        await self._read_modes(lambda sentence: None)
+        self.totals = await (await self._pass()).compare()
+
+    def tell_unlisted(self) -> None:
+        if self.totals.unlisted:
+            self._left_out(
+                f"changes to {count(self.totals.unlisted, 'object')} that the source has but no longer lists, such as "
+                f"{self.totals.an_unlisted_key!r}; the earlier copies stay. MinIO hides a/b while it has an object a"
+            )
+
+    def _may_delete(self, so_far: Totals) -> bool:
+        return self._options.delete or not (self.totals.is_mass_delete or so_far.has_many_gone)
+
+    async def _pass(self) -> VersionImport:
+        source, folders = self._source, self._client.folders
+        past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
+        planner = Planner(
+            self._folder, self._record.import_id, source.has_versions, source.has_locks, rules, self._options.force
+        )
+        return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held))
+
+    # ---- settings
+
+    def _left_out(self, what: str) -> None:
+        self._observer.left_out(f"{self.name}: {what}")
+
+    async def _read_modes(self, left_out: Callable[[str], None]) -> list[tuple[Setting[Any], Any]]:
+        """Read the source's versioning and object lock, without which versions cannot be copied faithfully."""
+        shared = self._route.bucket, self._client, left_out
+        versioning, locking = settings.VersioningSetting(*shared), settings.LockSetting(*shared)
+        mode, locks = await versioning.there(), await locking.there()
+        self._source = SourceBucket(self._route.bucket, mode is not None, locks is not None)
+        return [(versioning, mode), (locking, locks)]
+
+    async def _read_settings(self) -> None:
+        self._wanted = await self._read_modes(self._left_out)
+        for kind in settings.OPTIONAL:
+            setting = kind(self._route.bucket, self._client, self._left_out)
+            try:
+                self._wanted.append((setting, await setting.there()))
+            except PermissionDenied:
+                self._left_out(f"{setting.name}, which these keys may not read")
+            except Unavailable:
+                raise
+            except DFSError as error:
+                self._observer.failed(f"{self.name}, {setting.name}", error)
+        for other in (each for each in SETTINGS if each.title in settings.NEAREST):
+            async for title in settings_of(self._route.bucket, [other]):
+                self._left_out(f"{title}; {settings.NEAREST[other.title]}")
+
+    async def _check_own_settings(self, public: tuple[Rule, ...]) -> None:
+        """A folder that was here before the first import must neither publish nor drop what arrives."""
+        wanted = {type(setting): value or () for setting, value in self._wanted}
+        allowed = wanted.get(settings.PolicySetting, ())
+        for rule in public if self.totals.missing else ():
+            if rule.rights & ~reduce(or_, (each.rights for each in allowed if rule.prefix.startswith(each.prefix)), 0):
+                message = "it is more public in dfs than at the source, so nothing is copied into it"
+                raise FileExists(message, "make it private with `dfs public`, and import again")
+        rules = wanted.get(settings.LifecycleSetting)
+        if self.totals.expired and await self._client.folders.expiry(self._folder) != rules:
+            message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
+            raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")
+
+    async def _make_settings(self, is_due: Callable[[Setting[Any]], bool]) -> None:
+        for setting, wanted in self._wanted:
+            try:
+                if is_due(setting):
+                    await self._make(setting, wanted)
+            except (Unavailable, ClusterFull):
+                raise
+            except DFSError as error:
+                self._observer.failed(f"{self.name}, {setting.name}", error)
+
+    async def _make(self, setting: Setting[Any], wanted: Any) -> None:
+        """Apply a setting if it has changed at the source.  Otherwise what the owner has set here stays."""
+        options, last = self._options, self._record.settings.get(setting.name, _digest(None))
+        if _digest(wanted) == last and not (options.force and wanted is not None):
+            return
+        if (present := await setting.here() if self._exists else None) != wanted:
+            if present is not None and setting.is_implied(wanted):
+                return
+            if _digest(present) != last and not options.force:
+                raise FileExists("it was set otherwise in dfs, so it is left as it is", FORCE)
+            if setting.is_harmful and present is None and self.totals.own and not options.force:
+                raise FileExists(f"it would also apply to {count(self.totals.own, 'name')} that only dfs has", FORCE)
+            if not options.dry_run:
+                await setting.set(wanted)
+            self._observer.tell(
+                f"{self.name}, {setting.name}: {'none' if wanted is None else setting.describe(wanted)}"
+            )
+        if not options.dry_run:
+            record = evolve(self._record, settings={**self._record.settings, setting.name: _digest(wanted)})
+            self._record = await record.store(self._client, self._folder)

@@ -1,0 +1,184 @@
+"""What has to be done so that a name has the versions that its key has at the source.  Pure.
+
+An imported version carries the id of the import and a fingerprint of the original (doc/adr/import.md).  Every other
+version was written to dfs, and puts its name into conflict.  All lists here have the oldest version first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from itertools import pairwise
+
+from attrs import evolve, frozen
+
+from dfs.client.expiry import first_to_expire
+from dfs.client.s3_metadata import properties_of, tags_of
+from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
+from dfs.client.sync.objects import is_copy_of_object
+from dfs.protocol.messages import ExpiryRule, FileInfo, Version
+from dfs.protocol.values import TAG, Lock, Properties
+
+Pair = tuple[SourceVersion, Version]
+SLACK_MS = 2000  # between the clock that dates a delete marker and the one by which a file expires
+
+
+@frozen
+class Plan:
+    """The steps for one name, in their order.  A plan with a ``conflict`` has none.
+
+    :ivar same: the versions that are here, and ``outdated`` those whose tags or lock have changed at the source.
+    :ivar missing: to be stored on top.
+    :ivar replaced: to be erased once that is done.
+    :ivar gone: the source has deleted them.
+    :ivar expired: how many versions are not here because a rule of expiry deletes them.
+    :ivar is_own: the source does not have the name, and it was written to dfs.
+    """
+
+    same: tuple[Pair, ...] = ()
+    outdated: tuple[Pair, ...] = ()
+    missing: tuple[SourceVersion, ...] = ()
+    replaced: tuple[Version, ...] = ()
+    gone: tuple[Version, ...] = ()
+    expired: int = 0
+    is_own: bool = False
+    conflict: str = ""
+
+    @property
+    def has_steps(self) -> bool:
+        return bool(self.outdated or self.missing or self.replaced or self.gone)
+
+
+@frozen
+class Planner:
+    """
+    Plans the import of each name's versions.
+
+    :ivar has_versions, has_locks: of the bucket at the source.
+    :ivar rules: of expiry, as they are in force here.
+    :ivar force: the source wins each conflict.
+    """
+
+    folder: str
+    import_id: int
+    has_versions: bool = False
+    has_locks: bool = False
+    rules: tuple[ExpiryRule, ...] = ()
+    force: bool = False
+
+    def fingerprint(self, version: Version | FileInfo) -> int | None:
+        """The source's fingerprint of a version, or None unless this import stored it."""
+        found = version.provenance if isinstance(version, Version) else version.spec and version.spec.provenance
+        return found.fingerprint if found and self.import_id and found.import_id == self.import_id else None
+
+    def plan(
+        self, theirs: Sequence[SourceVersion], ours: Sequence[Version], now_ms: int, former: Collection[FileInfo] = ()
+    ) -> Plan:
+        """:param now_ms: by the clock of the source.
+        :param former: the files that have had the name, and that the trash or the history still keeps.
+        """
+        imported = {self.fingerprint(each) for each in ours}
+        expired = self._expired(theirs, now_ms) - imported
+        matched, missing, rest = self._match([each for each in theirs if each.fingerprint not in expired], ours)
+        by_expiry = [marker for below, marker in pairwise(ours) if self._is_by_expiry(below, marker)]
+        written = [each for each in rest if self.fingerprint(each) is None and each not in by_expiry]
+        if written and not theirs:
+            return Plan(is_own=True)
+        if not missing and matched and rest[-1:] == by_expiry[-1:] == [ours[-1]] and ours[-2] == matched[-1][1]:
+            rest.pop()  # the source will add such a marker too
+        if any(each.is_null for each in missing):
+            rest = [each for each in rest if each.version_id]  # a null version takes the place of the last one
+        there = {None, *(each.fingerprint for each in theirs)}
+        plan = Plan(
+            tuple(pair for pair in matched if not self._is_outdated(*pair, now_ms)),
+            tuple(pair for pair in matched if self._is_outdated(*pair, now_ms)),
+            tuple(missing),
+            tuple(each for each in rest if self.fingerprint(each) in there),
+            tuple(each for each in rest if self.fingerprint(each) not in there),
+            len(expired),
+        )
+        conflict = "" if self.force else self._conflict(plan, theirs, ours, written, former, now_ms)
+        return Plan(conflict=conflict) if conflict else plan
+
+    def _match(
+        self, theirs: Sequence[SourceVersion], ours: Sequence[Version]
+    ) -> tuple[list[Pair], Sequence[SourceVersion], list[Version]]:
+        """A version can only be stored on top.  So those above the first gap count as missing too."""
+        matched, rest = list[Pair](), []
+        for version in ours:
+            if len(matched) < len(theirs) and self.fingerprint(version) == theirs[len(matched)].fingerprint:
+                matched.append((theirs[len(matched)], version))
+            else:
+                rest.append(version)
+        return matched, theirs[len(matched) :], rest
+
+    def _conflict(
+        self, plan: Plan, theirs: Sequence[SourceVersion], ours: Sequence[Version], written: Sequence[Version],
+        former: Collection[FileInfo], now_ms: int,
+    ) -> str:  # fmt: skip
+        for version in written:
+            if version.info is None:
+                return "it was deleted in dfs"
+            if not any(is_copy_of_object(version.info, each.entry) for each in theirs):  # by `dfs sync`
+                return "it was written in dfs"
+        listed = {each.info.file_id for each in ours if each.info}
+        lost = {self.fingerprint(info) for info in former if info.file_id not in listed}
+        if (lost - {self.fingerprint(each) for each in ours}) & {each.fingerprint for each in plan.missing}:
+            return "it was imported, and then deleted or renamed in dfs"
+        if ours and (top := ours[-1].info) and self.fingerprint(top) in lost - {None} and plan.missing:
+            if plan.missing[0].size is None and plan.missing[0].time_ms < top.restored_ms:
+                return "it was restored in dfs"
+        if any(here.provenance and here.provenance.is_amended for _, here in plan.outdated):
+            return "its tags or its lock were changed in dfs"
+        if any(each.info and _is_locked(each.info.lock, now_ms) for each in plan.replaced):
+            return "an older version is missing below one that is locked"
+        return ""
+
+    def _is_outdated(self, original: SourceVersion, copy: Version, now_ms: int) -> bool:
+        if copy.info is None or original.mutable is None:
+            return False
+        has_other_lock = in_force(original.mutable.lock, now_ms) != in_force(copy.info.lock, now_ms)
+        return list(original.mutable.tags) != tags_of(properties_of(copy.info)) or (self.has_locks and has_other_lock)
+
+    # ---- Both sides apply their rules of expiry, and either may be first.
+
+    def _is_by_expiry(self, below: Version, marker: Version) -> bool:
+        if marker.info or marker.provenance or below.info is None:
+            return False
+        rule = first_to_expire(self.rules, below.name, below.info.size, below.info.properties)
+        return rule is not None and marker.changed_ms + SLACK_MS >= below.info.created_ms + rule.after_ms
+
+    def _expired(self, theirs: Sequence[SourceVersion], now_ms: int) -> set[int]:
+        """The fingerprints of the source's versions that the expiry rules erase."""
+        name = self.folder + theirs[0].key if theirs else ""
+        if not (rules := [rule for rule in self.rules if rule.enabled and name.startswith(rule.prefix)]):
+            return set()
+        found, latest = set(), theirs[-1]
+        for rank, (newer, older) in enumerate(pairwise(reversed(theirs)), 1):
+            ages = [rule.older_after_ms for rule in rules if rank > rule.keep_older and _matches(rule, older)]
+            is_locked = older.mutable is not None and _is_locked(older.mutable.lock, now_ms)
+            if any(0 < age <= now_ms - newer.time_ms for age in ages) and not is_locked:
+                found.add(older.fingerprint)
+        due = [rule for rule in rules if 0 < rule.after_ms <= now_ms - latest.time_ms]
+        if latest.size is None:
+            goes = len(found) == len(theirs) - 1 and bool(due or any(rule.lone_markers for rule in rules))
+        else:
+            is_folder = latest.key.endswith("/") and not latest.size
+            goes = not self.has_versions and not is_folder and any(_matches(rule, latest) for rule in due)
+        return found | {latest.fingerprint} if goes else found
+
+
+def _matches(rule: ExpiryRule, version: SourceVersion) -> bool:
+    if version.size is None:
+        return rule.filter is None
+    tags = (version.mutable or TagsAndLock()).tags
+    return rule.matches(version.size, Properties().changed({TAG + key: value for key, value in tags}))
+
+
+def in_force(lock: Lock | None, now_ms: int) -> Lock:
+    """``lock`` without its retention, if that has expired."""
+    lock = lock or Lock()
+    return lock if lock.until_ms > now_ms else evolve(Lock(), legal_hold=lock.legal_hold)
+
+
+def _is_locked(lock: Lock | None, now_ms: int) -> bool:
+    return in_force(lock, now_ms) != Lock()

@@ -1,0 +1,159 @@
+"""One run of an import.  It surveys all buckets, copies them, brings the users, and then compares both sides anew."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import ClusterFull, DFSError, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.progress import Meter
+from dfs.client.results import ImportResult, Mismatch
+from dfs.client.sync.importing.options import ImportObserver, ImportOptions
+from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
+from dfs.client.sync.sides import is_admin, open_service
+from dfs.runtime.errors import UsageError
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_size
+
+if TYPE_CHECKING:
+    from dfs.client.sync.bucket import Service
+    from dfs.client.sync.importing.bucket import BucketImport
+
+
+async def run_import(
+    client: BaseClient, options: ImportOptions, runtime: Runtime, observer: ImportObserver
+) -> ImportResult:
+    """
+    Run an import, and return its final comparison.  What is copied, and what fails for one name or bucket, is only told
+    to the observer.
+
+    Raises DFSError, CommandFailed, UsageError.
+    """
+    if not await is_admin(client):
+        hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
+        raise PermissionDenied("permission denied: only an admin can import", hint)
+    async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime) as service:
+        from dfs.client.sync.bucket import ADDRESS  # it needs boto3
+
+        try:
+            return await _Import(client, service, options, runtime, observer).run()
+        except DFSError as error:
+            if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
+                raise
+            raise type(error)(error.message, error.hint.replace(ADDRESS, "check the address")) from error
+
+
+class _Import:
+    def __init__(
+        self, client: BaseClient, service: Service, options: ImportOptions, runtime: Runtime, observer: ImportObserver
+    ) -> None:
+        self._client, self._service, self._options = client, service, options
+        self._runtime, self._observer = runtime, observer
+        self._buckets: list[BucketImport] = []
+
+    async def run(self) -> ImportResult:
+        options, names = self._options, await self._open()
+        await self._each(lambda bucket: bucket.survey())
+        has_work = any(bucket.totals.has_work for bucket in self._buckets)
+        await self._check_room(total := sum(bucket.totals.missing_bytes for bucket in self._buckets))
+        meter = Meter(self._runtime.reactor.seconds, total, self._observer.progress)
+        await self._each(lambda bucket: bucket.copy(meter.advance))
+        if not options.buckets:
+            await self._users()
+        if options.transfer.checksum or (has_work and not options.dry_run):
+            await self._each(lambda bucket: bucket.compare())
+        for name in (new := [] if options.buckets else sorted(set(await self._service.buckets()) - names)):
+            self._observer.differs(Mismatch("missing", f"{name}/", 0))
+        for bucket in self._buckets:
+            bucket.tell_unlisted()
+        totals = [bucket.totals for bucket in self._buckets]
+        return ImportResult(
+            buckets=len(totals), same=sum(each.same for each in totals), expired=sum(each.expired for each in totals),
+            differing=len(new) + sum(each.differing + each.conflicts for each in totals),
+            own=sum(each.own for each in totals),
+        )  # fmt: skip
+
+    async def _open(self) -> set[str]:
+        """Find the buckets, and return their names."""
+        from dfs.client.sync.bucket import Bucket  # these need boto3
+        from dfs.client.sync.importing.bucket import BucketImport
+        from dfs.client.sync.s3 import FromBucket
+
+        service, options = self._service, self._options
+        try:
+            host_id = await service.host_id(next(iter(options.buckets), ""))
+        except DFSError as error:
+            hint = error.hint or "give the port of S3, not that of a console"
+            raise type(error)(error.message, hint) from error
+        if host_id == (await self._client.status()).cluster_id.hex()[:16]:
+            raise UsageError(
+                f"{service.url} is a gateway of this same cluster", "give the address of the other service"
+            )
+        service.ask_for_checksums()
+        try:
+            made = await service.buckets()
+        except PermissionDenied:
+            made = {}
+        if not (made or options.buckets or service.is_minio):
+            raise FileNotFound(f"these keys see no bucket at {service.url}", "check both, or name one with --bucket")
+        if made and service.is_minio:
+            await service.probe_cors()
+        for name in dict.fromkeys(options.buckets or made):
+            route = FromBucket(self._client, options.transfer, self._runtime, f"{name}/", Bucket(service, name, ""))
+            self._buckets.append(BucketImport(route, max(0, made.get(name) or 0), options, self._observer))
+        return set(made)
+
+    async def _each(self, step: Callable[[BucketImport], Awaitable[None]]) -> None:
+        """A bucket that fails takes no further steps, and the others go on."""
+        for bucket in list(self._buckets):
+            try:
+                await step(bucket)
+            except (Unavailable, ClusterFull):
+                raise
+            except DFSError as error:
+                self._observer.failed(bucket.name, error)
+                self._buckets.remove(bucket)
+
+    async def _check_room(self, total: int) -> None:
+        """
+        Warn if ``total`` bytes may not fit.  This does not refuse, since the room is an estimate and the trash may
+        yield.
+        """
+        room = (await self._client.monitor.health()).room if total else None
+        if room is not None and total > room.fits:
+            message = f"{format_size(total)} are to be copied, but only about {format_size(room.fits)} fit"
+            self._observer.warn(message, "add a disk; an import that stops can be continued")
+
+    async def _users(self) -> None:
+        from dfs.client.sync.importing.settings import ADMIN_API
+
+        service, observer = self._service, self._observer
+        if not service.is_minio:
+            observer.left_out("users, which only MinIO hands out; `dfs user add --access-key` keeps a key")
+            return
+        try:
+            archive = await service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}export-iam")
+            info = await service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}info")
+            deployment = re.search(rb'"deploymentID": ?"([\w-]{1,64})"', info)  # it stays when the address changes
+            origin = f"minio {deployment[1].decode()}" if deployment else "minio"
+            root = await service.run(service.access_key)
+            report = await import_users(self._client, archive, dry_run=self._options.dry_run, root=root, origin=origin)
+        except Unavailable:
+            raise
+        except DFSError as error:
+            hint = "that needs the root keys, and a MinIO that can export its users; --bucket imports without users"
+            observer.failed("users", type(error)(error.message, error.hint or hint))
+            return
+        accounts = await self._client.users.list()
+        if not any(key.access_key == root for account in accounts for key in account.keys):
+            observer.left_out(f"the root key {root}; start `dfs serve` with MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")
+        for sentence in report.changed:
+            observer.tell(sentence)
+        for sentence in report.left_out:
+            observer.left_out(sentence)
+        for sentence in report.failed:
+            observer.failed("users", DFSError(sentence))

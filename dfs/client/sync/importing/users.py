@@ -1,0 +1,239 @@
+"""Brings the users, service accounts and policies of MinIO's export.
+
+What an import creates carries its origin, and a later one changes only that.  A change by an admin clears the
+origin.  Each step is one command, and policies come before their users, so an interrupted run widens nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import chain, count
+
+from attrs import evolve, frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.sync.importing.iam_export import MAX_ARCHIVE, IamExport, ServiceAccount, SourceUser, read_export
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
+from dfs.protocol.messages import Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, NamedPolicy, UserTerms
+from dfs.protocol.messages.permits import BUILT_IN, MAX_ATTACHED, is_policy_name
+from dfs.protocol.messages.users import ADMIN, is_user_name
+from dfs.protocol.security.logins import check_chosen
+
+__all__ = ["MAX_ARCHIVE", "UsersReport", "import_users"]
+
+BY_HAND = "`dfs user add NAME --access-key` gives the key to another user"
+
+
+@frozen
+class UsersReport:
+    """Sentences on what was done or is planned, on what dfs cannot keep, and on what the cluster refused.
+    ``unchanged`` counts users, service accounts and policies."""
+
+    changed: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()
+    unchanged: int = 0
+
+
+async def import_users(
+    fs: BaseClient, archive: bytes, *, dry_run: bool, root: str, origin: str = "minio"
+) -> UsersReport:
+    """Raises BadRequest for a damaged archive, and DFSError if the cluster is away or the caller is no admin.
+
+    :param root: the access key of the source's root, which the archive does not tell.  Its service accounts become keys
+        of admin.  Those of other unknown parents, such as users of LDAP, are left out.
+    :param origin: tells sources apart, and must be the same in each run.  Users and keys of this origin that the
+        archive no longer has are disabled.
+    """
+    assert origin
+    runtime = fs._context.runtime
+    export = await runtime.threads.run(read_export, archive)
+    run = _Run(fs, await fs.users.list(), await fs.users.policies(), origin, dry_run)
+    return await run.bring(export, root, int(runtime.wall_time() * 1000))
+
+
+class _Run:
+    def __init__(
+        self, fs: BaseClient, accounts: list[Account], policies: list[NamedPolicy], origin: str, dry_run: bool
+    ) -> None:
+        self._users, self._origin, self._dry_run = fs.users, origin, dry_run
+        self._accounts = {account.user.name: account for account in accounts}
+        self._keys = {key.access_key: (each.user.name, key) for each in accounts for key in each.keys if key.access_key}
+        self._policies = {policy.name: policy for policy in policies}
+        self._used_by_others = {
+            name for each in accounts if each.terms.origin != origin for name in each.terms.policies
+        }
+        self._used_by_others |= {key.terms.policy for each in accounts for key in each.keys}
+        self._brought: dict[str, NamedPolicy | None] = {}  # by the name at the source; None if it failed
+        self._changed: list[str] = []
+        self._left_out: list[str] = []
+        self._failed: list[str] = []
+        self._unchanged = 0
+
+    async def bring(self, export: IamExport, root: str, now_ms: int) -> UsersReport:
+        unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
+        self._left_out += [sentence for name, sentence in export.gaps if name not in unused]
+        self._brought = dict.fromkeys(policy.name for policy in export.policies)
+        for policy in export.policies:
+            if policy.name not in unused:
+                await self._policy(policy)
+        names = {user.name for user in export.users}
+        owners = {root: ADMIN.name} if root and root not in names else {}
+        owners |= {user.name: user.name for user in export.users if await self._user(user)}
+        valid = [each for each in export.service_accounts if not 0 < each.settings.expires_ms <= now_ms]
+        for account in valid:
+            await self._service_account(account, owners.get(account.parent))
+        await self._end_missing(names, {account.access_key for account in valid})
+        return UsersReport(tuple(self._changed), tuple(self._left_out), tuple(self._failed), self._unchanged)
+
+    async def _do(self, sentence: str, change: Callable[[], Awaitable[object]]) -> bool:
+        try:
+            if not self._dry_run:
+                await change()
+        except (BadRequest, FileExists, FileNotFound, PreconditionFailed) as error:
+            self._failed.append(f"cannot {sentence}: {error.message}")
+            return False
+        self._changed.append(sentence)
+        return True
+
+    async def _policy(self, policy: NamedPolicy) -> None:
+        name = self._name_for(policy)
+        wanted, present = evolve(policy, name=name, origin=self._origin), self._policies.get(name)
+        if present is not None and present.means(policy):
+            self._unchanged += 1
+        else:
+            renamed = "" if name == policy.name else f", since the name {policy.name!r} cannot be used here"
+            sentence = f"{'change' if present else 'add'} the policy {name}{renamed}"
+            if not await self._do(sentence, partial(self._users.set_policy, name, wanted)):
+                return
+        self._brought[policy.name] = wanted
+
+    def _name_for(self, policy: NamedPolicy) -> str:
+        """A name under which importing a policy changes the rights only of this origin's users."""
+
+        def fits(name: str) -> bool:
+            if (present := self._policies.get(name)) is None or present.means(policy):
+                return True
+            return present.origin == self._origin and name not in self._used_by_others
+
+        if is_policy_name(policy.name) and fits(policy.name):
+            return policy.name
+        taken = {*self._brought, *(each.name for each in self._brought.values() if each)}
+        stem = "".join(each if each.isascii() and is_policy_name(each) else "-" for each in policy.name[:100])
+        names = chain([f"{stem}-imported"], (f"{stem}-imported-{number}" for number in count(2)))
+        return next(name for name in names if name not in taken and fits(name))
+
+    def _attached(self, user: SourceUser, present: tuple[str, ...]) -> tuple[str, ...]:
+        """A user never gets what one policy allows without what another denies."""
+        found = []
+        for name in user.policies:
+            if name not in self._brought:
+                self._left_out.append(f"the policy {name!r} of {user.name}, which the source does not have either")
+            elif (policy := self._brought[name]) is None:
+                self._failed.append(f"{user.name} gets no rights, because the policy {name!r} is missing")
+                return ()
+            elif policy.name != name and name in present and not (self._policies[name].origin or name in BUILT_IN):
+                self._left_out.append(
+                    f"the policy {policy.name} for {user.name}, who keeps {name} as it was set in dfs"
+                )
+                found.append(self._policies[name])
+            else:
+                found.append(policy)
+        found.sort(key=lambda policy: not (policy.denied or policy.denies_admin))
+        if beyond := found[MAX_ATTACHED:]:
+            kept = 0 if beyond[0].denied or beyond[0].denies_admin else MAX_ATTACHED
+            names, found = ", ".join(each.name for each in found[kept:]), found[:kept]
+            self._left_out.append(f"the policies {names} of {user.name}, who may have {MAX_ATTACHED}; merge some")
+        return tuple(sorted(policy.name for policy in found))
+
+    async def _user(self, user: SourceUser) -> bool:
+        """Whether the user now has the rights of the source, and so may get its service accounts."""
+        name, account = user.name, self._accounts.get(user.name)
+        if not is_user_name(name) or (account is not None and account.terms.origin != self._origin):
+            reason = "dfs has its own user of that name, or an admin changed it" if account else "dfs has no such names"
+            self._left_out.append(f"the user {name!r}, because {reason}; {BY_HAND}")
+            return False
+        if account is None and not self._is_free(name, name, user.secret):
+            return False
+        terms = UserTerms(self._attached(user, account.terms.policies if account else ()), user.disabled, self._origin)
+        what = f"the user {name} ({'disabled; ' * user.disabled}policies: {', '.join(terms.policies) or 'none'})"
+        if account is None:
+            add = partial(self._users.add, name, policies=terms.policies, disabled=user.disabled, origin=self._origin)
+            return await self._do(f"add {what}", partial(add, s3_keys=(name, user.secret)))
+        is_same = account.terms == terms
+        if not (
+            is_same or await self._do(f"change {what}", partial(self._users.set_terms, name, terms, account.terms))
+        ):
+            return False
+        has_key = await self._key(name, name, user.secret, KeySettings(KeyTerms()))
+        self._unchanged += is_same and has_key
+        return True
+
+    async def _service_account(self, account: ServiceAccount, owner: str | None) -> None:
+        if owner is None:
+            reason = f"its user {account.parent!r} is not imported"
+            self._left_out.append(f"the key {account.access_key!r}, because {reason}; {BY_HAND}")
+            return
+        settings = account.settings
+        if settings.own_policy is not None and owner != account.parent:  # root has another name here
+            settings = evolve(settings, own_policy=settings.own_policy.for_user(account.parent))
+        if await self._key(owner, account.access_key, account.secret, settings):
+            self._unchanged += 1
+
+    def _is_free(self, owner: str, access_key: str, secret: str) -> bool:
+        """Whether this import may set the key.  If not, the report says why."""
+        try:
+            check_chosen(ChosenKey(access_key, secret.encode()))
+        except BadRequest as error:
+            self._left_out.append(f"the key {access_key!r}, because {error.message}; `dfs user key` makes another")
+            return False
+        holder, key = self._keys.get(access_key, (owner, None))
+        if key is not None and (holder, key.terms.origin) != (owner, self._origin):
+            self._left_out.append(f"the key {access_key}, which {holder} has in dfs; it stays as it is there")
+            return False
+        return True
+
+    async def _key(self, owner: str, access_key: str, secret: str, settings: KeySettings) -> bool:
+        """Import an access key.  Returns whether it was already up to date."""
+        if not self._is_free(owner, access_key, secret):
+            return False
+        what, users = f"the key {access_key} of {owner}", self._users
+        marked = evolve(settings, terms=evolve(settings.terms, origin=self._origin))
+        if access_key not in self._keys:
+            await self._do(f"add {what}", partial(users.new_key, owner, None, (access_key, secret), marked))
+            return False
+        key = self._keys[access_key][1]
+        if _meaning(await users.key_settings(key)) == _meaning(settings) and await users.has_secret(access_key, secret):
+            return True
+        await self._do(f"change {what}", partial(users.change_key, owner, key, marked, secret))
+        return False
+
+    async def _end_missing(self, users: set[str], service_accounts: set[str]) -> None:
+        gone, off = "which the source no longer has", UserTerms((), True, self._origin)
+        for name, account in self._accounts.items():
+            if account.terms.origin == self._origin and name not in users and account.terms != off:
+                await self._do(
+                    f"disable the user {name}, {gone}", partial(self._users.set_terms, name, off, account.terms)
+                )
+        for name, (owner, key) in self._keys.items():
+            if (
+                key.terms.origin == self._origin
+                and name != owner
+                and not (name in service_accounts or key.terms.disabled)
+            ):
+                await self._do(f"disable the key {name} of {owner}, {gone}", partial(self._disable, owner, key))
+        needed = self._used_by_others | {policy.name for policy in self._brought.values() if policy}
+        for name, policy in self._policies.items():
+            if policy.origin == self._origin and name not in needed and not self._failed:
+                await self._do(f"remove the policy {name}, {gone}", partial(self._users.remove_policy, name))
+
+    async def _disable(self, owner: str, key: KeyInfo) -> None:
+        settings = await self._users.key_settings(key)
+        terms = evolve(settings.terms, disabled=True, origin=self._origin)
+        await self._users.change_key(owner, key, evolve(settings, terms=terms))
+
+
+def _meaning(settings: KeySettings) -> KeySettings:
+    """MinIO writes the actions of a policy in another order each time."""
+    return evolve(settings, own_policy=settings.own_policy and evolve(settings.own_policy, name="", text=""))

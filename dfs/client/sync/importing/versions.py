@@ -1,0 +1,304 @@
+"""Compares the versions of one bucket with those of its folder, and carries out the plan for each name.
+
+Many names are worked on at once, but the versions of one name in their order.  Each write names the file that it
+expects to replace, so it fails if an application was faster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from attrs import define, evolve, frozen
+
+from dfs.client.concurrency import for_each, locked
+from dfs.client.errors import (
+    ChunkUnreadable,
+    ClusterFull,
+    DFSError,
+    FileExists,
+    FileNotFound,
+    Locked,
+    PreconditionFailed,
+    Unavailable,
+)
+from dfs.client.many import Ended
+from dfs.client.results import Mismatch
+from dfs.client.s3_metadata import properties_of, tags_of, with_tags
+from dfs.client.sync import objects
+from dfs.client.sync.bucket import Download, Replaced
+from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
+from dfs.client.sync.importing.options import FORCE, ImportObserver
+from dfs.client.sync.importing.plan import Plan, Planner, in_force
+from dfs.client.sync.importing.source import SourceBucket
+from dfs.client.sync.route import SMALL
+from dfs.client.sync.s3 import Arrival, FromBucket
+from dfs.protocol.messages import Retention, Version
+from dfs.protocol.values import CHECKSUM, NOTHING, Provenance
+from dfs.runtime.locks import Semaphore
+
+MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
+"""More deletions in a bucket need --delete.  Its owner may be making room at the source."""
+
+
+@define
+class Totals:
+    """
+    The sums over the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others
+    versions.
+
+    :ivar unlisted: how many imported names the source still serves, but no longer lists.
+    """
+
+    same: int = 0
+    outdated: int = 0
+    missing: int = 0
+    missing_bytes: int = 0
+    gone: int = 0
+    gone_bytes: int = 0
+    expired: int = 0
+    own: int = 0
+    conflicts: int = 0
+    differing: int = 0
+    unlisted: int = 0
+    an_unlisted_key: str = ""
+
+    def add(self, plan: Plan) -> None:
+        self.same += len(plan.same)
+        self.outdated += len(plan.outdated)
+        self.missing += len(plan.missing)
+        self.missing_bytes += sum(each.size or 0 for each in plan.missing)
+        self.gone += len(plan.gone)
+        self.gone_bytes += sum(each.info.size for each in plan.gone if each.info)
+        self.expired += plan.expired
+        self.own += plan.is_own
+        self.conflicts += bool(plan.conflict)
+        self.differing += plan.has_steps
+
+    @property
+    def has_work(self) -> bool:
+        """Expired versions count, because the import may change the rules."""
+        return bool(self.differing or self.expired)
+
+    @property
+    def has_many_gone(self) -> bool:
+        return self.gone > MOST_GONE or self.gone_bytes > MOST_GONE_BYTES
+
+    @property
+    def is_mass_delete(self) -> bool:
+        return self.has_many_gone or bool(self.gone and not self.same + self.outdated + self.missing)
+
+
+@frozen
+class _Name:
+    """A key with its versions on both sides, the oldest first."""
+
+    key: str
+    theirs: list[SourceVersion]
+    ours: list[Version]
+
+
+class VersionImport:
+    """One pass over a bucket.  What fails for one name is told to the observer.
+
+    :param has_past: the folder keeps deleted files, which show what applications have deleted.
+    """
+
+    def __init__(
+        self, source: SourceBucket, route: FromBucket, planner: Planner, observer: ImportObserver, has_past: bool
+    ) -> None:
+        self._source, self._route, self._planner, self._observer = source, route, planner, observer
+        self._client, self._folder, self._service = route.client, route.prefix, source.bucket.service
+        self._has_past = has_past
+        self._large = Semaphore(route.options.at_once)
+        self._totals = Totals()
+
+    async def survey(self) -> Totals:
+        """Tell the conflicts, and change nothing."""
+
+        async def tell(name: _Name, plan: Plan) -> None:
+            self._observer.compared(self._totals.same + self._totals.missing)
+            if plan.conflict:
+                raise FileExists(f"{plan.conflict}, so it is left as it is", FORCE)
+
+        return await self._walk(tell)
+
+    async def compare(self) -> Totals:
+        """Tell the differences, and change nothing."""
+
+        async def tell(name: _Name, plan: Plan) -> None:
+            self._observer.compared(self._totals.same + self._totals.missing)
+            if plan.has_steps:
+                found = Mismatch("different" if name.ours else "missing", self._folder + name.key, 0)
+                self._observer.differs(found if name.theirs else evolve(found, kind="extra"))
+            for original, copy in plan.same if self._route.options.checksum else ():
+                if copy.info:
+                    await locked(self._large, partial(self._compare_bytes, original, copy))
+
+        return await self._walk(tell)
+
+    async def copy(self, advance: Callable[[int], None], may_delete: Callable[[Totals], bool]) -> Totals:
+        async def carry_out(name: _Name, plan: Plan) -> None:
+            for original, copy in plan.outdated:
+                await self._update(original, copy)
+            present: int = name.ours[-1].info.file_id if name.ours and name.ours[-1].info else NOTHING
+            try:
+                for version in plan.missing:
+                    store = partial(self._store, version, present, advance)
+                    present = await (store() if (version.size or 0) <= SMALL else locked(self._large, store))
+            except (FileExists, PreconditionFailed) as error:
+                raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE) from error
+            erased = (*plan.replaced, *(plan.gone if may_delete(self._totals) else ()))
+            for each in sorted(erased, key=lambda each: each.stamp):
+                await self._erase(each, present)
+
+        return await self._walk(carry_out)
+
+    # ---- comparing
+
+    async def _walk(self, visit: Callable[[_Name, Plan], Awaitable[None]]) -> Totals:
+        async def work(name: _Name) -> None:
+            try:
+                name, plan = await self._plan(name)
+                if plan.gone or plan.replaced:  # a gap in a long listing is no proof
+                    name, plan = await self._plan(evolve(name, theirs=await self._source.versions(name.key)))
+                if plan.gone and not name.theirs and await self._source.can_read(name.key):
+                    self._totals.unlisted += 1
+                    self._totals.an_unlisted_key = name.key
+                    return
+                self._totals.add(plan)
+                await visit(name, plan)
+            except (Unavailable, ClusterFull):
+                raise
+            except (Replaced, FileNotFound):  # it has changed since it was listed, which the comparison will tell
+                self._totals.differing += 1
+            except DFSError as error:
+                self._observer.failed(self._folder + name.key, error)
+
+        await for_each(self._route.runtime.reactor, self._names(), work, self._route.options.small_files)
+        return self._totals
+
+    async def _plan(self, name: _Name) -> tuple[_Name, Plan]:
+        theirs, planner = name.theirs, self._planner
+        if name.ours or planner.rules:
+            theirs = [await self._source.described(each) for each in theirs]
+        plan = planner.plan(theirs, name.ours, self._service.now_ms)
+        if plan.missing and self._has_past:
+            former = [each.info async for each in self._client.history.former(self._folder + name.key)]
+            plan = planner.plan(theirs, name.ours, self._service.now_ms, former)
+        return name, plan
+
+    async def _names(self) -> AsyncIterator[_Name]:
+        """Merges the two listings."""
+        stored, last, has_rights = self._stored(""), "", False
+        here = await anext(stored, None)
+        async for theirs in self._source.keys():
+            if not has_rights and theirs[0].size is not None:
+                await self._source.check_rights(theirs[0])
+                has_rights = True
+            if (key := theirs[0].key) <= last:  # the service does not sort as S3 does
+                found = await anext(self._stored(key), None)
+                yield _Name(key, theirs, found.ours if found and found.key == key else [])
+                continue
+            last, ours = key, []
+            while here is not None and here.key <= key:
+                if here.key == key:
+                    ours = here.ours
+                else:
+                    yield here
+                here = await anext(stored, None)
+            yield _Name(key, theirs, ours)
+        while here is not None:
+            yield here
+            here = await anext(stored, None)
+
+    async def _stored(self, prefix: str) -> AsyncIterator[_Name]:
+        """The names of the folder, without its marker."""
+        versions: list[Version] = []
+        async for version in self._client.versions.list(self._folder + prefix):
+            if versions and versions[0].name != version.name:
+                yield _Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
+                versions = []
+            if version.name != self._folder:
+                versions.append(version)
+        if versions:
+            yield _Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
+
+    async def _compare_bytes(self, original: SourceVersion, copy: Version) -> None:
+        async with self._route.download(original.key, self._source.entry(original)) as download:
+            _check_listed(download, original)
+            async with await self._client.at_version(copy.version_id).open(copy.name) as file:
+                if not await self._route.has_same_bytes(download, file):
+                    hint = "fetch it from both sides, and see which is right"
+                    raise ChunkUnreadable(f"its version {copy.version_id or 'null'} differs from the source", hint)
+
+    # ---- the steps
+
+    async def _store(self, version: SourceVersion, present: int, advance: Callable[[int], None]) -> int:
+        """
+        Store a version as the successor of the file ``present``.  Returns the id of the file that has the name then.
+        """
+        name, age_ms = self._folder + version.key, max(0, self._service.now_ms - version.time_ms)
+        provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, version.is_null)
+
+        def arrival(download: Download) -> Arrival:
+            _check_listed(download, version)
+            properties = objects.to_properties(download.headers, download.tags, version.entry, is_verbatim=True)
+            lock = TagsAndLock.parse((), download.headers).lock if self._source.has_locks else None
+            return Arrival(properties.changed({CHECKSUM: download.checksum or None}), provenance, lock, present)
+
+        if version.size is None:
+            await self._client.versions.delete(name, if_version=present, provenance=provenance)
+            present = NOTHING
+        else:
+            present = (await self._route.store(version.key, self._source.entry(version), advance, arrival)).file_id
+        self._observer.ended(Ended(name, "", version.size or 0, False, None))
+        return present
+
+    async def _update(self, original: SourceVersion, copy: Version) -> None:
+        assert original.mutable is not None and copy.info is not None
+        versions, former = self._client.versions, properties_of(copy.info)
+        wanted, lock = (in_force(each, self._service.now_ms) for each in (original.mutable.lock, copy.info.lock))
+        if self._source.has_locks and wanted != lock:
+            is_same = (wanted.mode, wanted.until_ms) == (lock.mode, lock.until_ms)
+            try:
+                await versions.set_lock(
+                    copy.name, copy.version_id, retention=None if is_same else Retention(wanted.mode, wanted.until_ms),
+                    legal_hold=wanted.legal_hold, by_import=True,
+                    bypass=self._planner.force or (wanted.mode >= lock.mode and wanted.until_ms >= lock.until_ms),
+                )  # fmt: skip
+            except Locked as error:
+                raise _still_locked("has shortened its lock", error) from error
+        if list(original.mutable.tags) != tags_of(former):
+            tagged = with_tags(former, original.mutable.tags)
+            await versions.set_tags(copy.name, copy.version_id, tagged, former, by_import=True)
+        self._observer.updated(copy.name)
+
+    async def _erase(self, version: Version, present: int) -> None:
+        """
+        Erase a version, which moves it to the trash.  The fence keeps a null version that an application has written
+        since.
+        """
+        info, force = version.info, self._planner.force
+        versions = (self._client.fenced_by(present) if present else self._client).versions
+        try:
+            if force and info and info.lock and info.lock.legal_hold:
+                await versions.set_lock(version.name, version.version_id, legal_hold=False, by_import=True)
+            with suppress(FileNotFound):  # it has expired meanwhile
+                if version.is_latest or version.version_id:
+                    await versions.erase(version.name, version.version_id, bypass=force)
+                else:
+                    await versions.erase_older(version)
+        except Locked as error:
+            raise _still_locked("does not have one of its versions", error) from error
+        self._observer.deleted(version.name)
+
+
+def _check_listed(download: Download, version: SourceVersion) -> None:
+    if download.size != version.size or download.headers.get("etag", "").strip('"') != version.etag:
+        raise Replaced("it was replaced during the run", "run the same command again")
+
+
+def _still_locked(what: str, error: Locked) -> DFSError:
+    return FileExists(f"the source {what}, but {error.message}", "--force gets past all but compliance mode")

@@ -1,0 +1,110 @@
+"""The check of a mirror: read both sides and compare them, while the mirror and the folder's users go on."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator
+from functools import partial
+
+from attrs import fields
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import FileNotFound, HistoryGone
+from dfs.client.many import Ended
+from dfs.client.results import CheckResult, Mismatch
+from dfs.client.sync.compare import BATCH, Change, Step, stored_listing
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.places import comparison, open_place
+from dfs.client.sync.mirror.run import check_apart, check_owner
+from dfs.client.sync.observer import SyncObserver
+from dfs.protocol.messages import Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import RESTORED
+from dfs.runtime.errors import CommandFailed
+
+
+class Check:
+    """Compares the present folder with the target.  A name that has changed since the last round is only *pending*."""
+
+    def __init__(self, client: BaseClient, mirror: Mirror, observer: SyncObserver) -> None:
+        self._client, self._folder, self._observer = client, mirror.folder, observer
+        self._after, self._changed = mirror.position, set[int]()
+        self.counts: Counter[str] = Counter()
+
+    async def wrong(self, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        """Tell each difference.  Yields those that a copy would mend."""
+        batch: list[Change] = []
+        while True:
+            step = await anext(steps, None)
+            if isinstance(step, Change) and step.action != "same":
+                batch.append(step)
+            elif step is not None:
+                self.counts["same"] += 1
+            self._observer.compared(self.counts.total())
+            if batch and (step is None or len(batch) == BATCH):
+                await self._read_feed()
+                for change in batch:
+                    if self._judge(change) in ("missing", "different"):
+                        yield change
+                batch = []
+            if step is None:
+                return
+
+    async def _read_feed(self) -> None:
+        """
+        Read the change feed.  Call this after reading both sides, so that it covers every change that they showed.
+        """
+        while True:
+            try:
+                page = await self._client.history.changes(self._folder, self._after)
+            except HistoryGone:
+                hint = "let `dfs mirror run` catch up, then check again"
+                raise CommandFailed("the mirror is too far behind to be checked", hint) from None
+            self._changed.update(hash(each.name) for each in page.changes)
+            self._after = page.position
+            if not page.more:
+                return
+
+    def _judge(self, change: Change) -> str:
+        name = self._folder + change.path
+        kind = "pending" if hash(name) in self._changed else change.kind
+        self.counts[kind] += 1
+        if kind != "pending":
+            self._observer.differs(Mismatch(change.kind, name, change.entry.size))
+        return kind
+
+    def repaired(self, end: Ended) -> None:
+        self.counts["repaired"] += end.error is None
+        self._observer.ended(end)
+
+
+async def check(setup: Setup, name: str, target: str, repair: bool = False) -> CheckResult:
+    """Bytes are read if the transfer options ask for a ``checksum``.  Raises DFSError, CommandFailed, UsageError.
+
+    :param repair: copy what is missing or different.  Nothing is deleted.
+    """
+    async with setup.folder_cluster() as client:
+        mirror = (await client.mirrors.find(name)).mirror
+        if not mirror.position:
+            raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
+        if repair and mirror.doubted == RESTORED:
+            message = "the metadata was recovered, so a repair could replace newer files at the target"
+            raise CommandFailed(message, f"fetch what you miss from there, then run `dfs mirror confirm {mirror.name}`")
+        async with open_place(setup, target) as place:
+            cluster, _ = await check_apart(client, mirror, place, setup.observer)
+            if (state := await place.load()) is None:
+                raise FileNotFound(f"no mirror has written to {place.title}", "check the target")
+            check_owner(state, cluster, mirror, place)
+            route = (await place.fenced(state) if repair else place).route_from(client, mirror.folder, repair)
+            found = Check(client, mirror, setup.observer)
+            source = partial(stored_listing, client, mirror.folder)
+            wrong = found.wrong(comparison(route, source, place.listing, True).changes())
+            if not repair:
+                async for _ in wrong:
+                    pass
+            else:
+                try:
+                    await route.transfer(wrong, found.repaired, lambda _: None)
+                finally:
+                    if found.counts["repaired"]:  # a round may have written a newer file just before
+                        await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+    return CheckResult(**{each.name: found.counts[each.name] for each in fields(CheckResult)})

@@ -1,0 +1,93 @@
+"""What a mirror is asked to do, and what its caller lends it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+
+from attrs import frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.folders import under
+from dfs.client.names import check_name
+from dfs.client.sync.observer import SyncObserver
+from dfs.client.sync.options import BUCKET, S3, SCHEME, TransferOptions
+from dfs.client.sync.route import RateLimit
+from dfs.runtime.errors import UsageError
+from dfs.runtime.interfaces import Runtime
+
+INTERVAL = 10.0
+SLOWEST = 10_000  # bytes a second
+
+Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
+"""Gives a client to enter, such as a new one or ``nullcontext(client)``.  It is called again after an outage."""
+
+
+@frozen
+class Setup:
+    """What all parts of one call share.
+
+    :ivar folder_cluster: the cluster of the mirrored folder, or of the one that is restored.
+    :ivar copy_cluster: the cluster of the copy, unless that lies in a bucket.
+    :ivar limit: is set by the runner.
+    """
+
+    runtime: Runtime
+    folder_cluster: Connect
+    copy_cluster: Connect
+    observer: SyncObserver = SyncObserver()
+    transfer: TransferOptions = TransferOptions()
+    limit: RateLimit | None = None
+
+
+@frozen
+class MirrorOptions:
+    """How the mirror ``name`` is run.  Making one raises UsageError.
+
+    :ivar target: ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.
+    :ivar limit: bytes a second.
+    :ivar interval: seconds between two rounds.
+    :ivar once: end when the target is up to date.
+    :ivar take_over: use a target that is another mirror's, or was promoted.
+    """
+
+    name: str
+    target: str
+    limit: int | None = None
+    interval: float = INTERVAL
+    once: bool = False
+    take_over: bool = False
+
+    def __attrs_post_init__(self) -> None:
+        if self.take_over and not self.once:
+            raise UsageError("--take-over works only with --once", "a service must never take over by itself")
+        if not self.interval >= 0 or (self.limit is not None and self.limit < SLOWEST):
+            raise UsageError("the interval cannot be negative, and the limit is at least 10 kB a second", "")
+
+
+def prefix_of(folder: str) -> str:
+    """The name prefix that ``dfs:FOLDER`` stands for.  Raises UsageError, BadName."""
+    prefix = under(folder.removeprefix(SCHEME))
+    if not folder.startswith(SCHEME) or any(part in ("", ".", "..") for part in prefix[:-1].split("/")):
+        raise UsageError(f"{folder!r} is not a folder of a cluster", f"write it as in {SCHEME}photos")
+    check_name(prefix)
+    return prefix
+
+
+def check_place(text: str) -> None:
+    """Check that ``text`` names a bucket or a folder of a cluster.  Raises UsageError, BadName."""
+    if text.startswith(SCHEME):
+        prefix_of(text)
+    elif not text.startswith(S3) or not BUCKET.fullmatch(text.removeprefix(S3)):
+        raise UsageError(f"{text!r} is neither {S3}BUCKET/PREFIX nor {SCHEME}FOLDER", "")
+
+
+def check_logins(place: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
+    """Raises UsageError unless the logins that were given fit the place.  ``flags`` give one."""
+    if place.startswith(S3):
+        if for_copy:
+            raise UsageError("a bucket takes no dfs login", "choose its service with --profile or --endpoint-url")
+        return
+    transfer.check_no_service("place")
+    if not (for_copy or for_folder):
+        raise UsageError("two clusters are needed", f"give a login for the other one with {flags}")

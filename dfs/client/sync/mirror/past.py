@@ -1,0 +1,168 @@
+"""The past of a copy.  A mirror also copies overwritten files, so only that past helps against ransomware.
+
+The target keeps it, and thins it out, by rules that the mirror's key cannot change: a cluster by the schedules and the
+window of its top folder, a bucket by its versions.  The mirror only tells a cluster when a round is finished.
+
+A time is looked up by the target's clock.  The source's may be wrong, or in the hands of whoever damaged the files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from datetime import UTC, datetime
+
+from attrs import evolve, frozen
+
+from dfs.client.errors import BadRequest, BadTime, HistoryGone
+from dfs.client.health.words import count
+from dfs.client.sync.mirror.places import BucketPlace, FolderPlace, Place
+from dfs.client.sync.mirror.state import OWN_FILES, STATE, State, StateDamaged
+from dfs.client.sync.objects import is_repaired
+from dfs.client.times import parse_time, show_time
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import HistorySettings, Moment, Schedule
+from dfs.protocol.messages.folders import top_folder
+
+HOUR_MS = 3_600_000
+SCHEDULES = (
+    Schedule(HOUR_MS // 12, 12, True), Schedule(HOUR_MS, 24, True), Schedule(24 * HOUR_MS, 30, True),
+    Schedule(7 * 24 * HOUR_MS, 12, True),
+)  # fmt: skip
+"""What a new copy in a cluster gets."""
+
+
+@frozen
+class Past:
+    """
+    Whether and how a mirror's target keeps its history.
+
+    :ivar is_kept: None if the keys may not ask.
+    :ivar period: the shortest of the schedules that wait for rounds, in seconds, or None.
+    """
+
+    is_kept: bool | None
+    period: float | None = None
+
+
+async def _history(place: FolderPlace) -> HistorySettings:
+    return (await place.client.folders.info(top_folder(place.prefix))).settings.history
+
+
+async def begin(place: Place) -> None:
+    """Give a new copy SCHEDULES, if it is a top folder without any, and the mirror runs as an admin there."""
+    if not isinstance(place, FolderPlace) or place.prefix != top_folder(place.prefix):
+        return
+    if not (await _history(place)).schedules and (await place.client.users.whoami()).user.admin:
+        try:
+            await place.client.history.configure(place.prefix, schedules=SCHEDULES)
+        except (BadRequest, UnknownRequest):  # older servers take snapshots only by the clock
+            await place.client.history.configure(place.prefix, schedules=_by_clock(SCHEDULES))
+
+
+async def keep(place: Place, is_finished: bool) -> Past:
+    """
+    Have the target keep its past, after a round has saved its state.  Only a finished round gets snapshots, so none are
+    thinned out while deletes are held.
+    """
+    if isinstance(place, BucketPlace):
+        return Past(await place.bucket.has_versions())
+    history = await _history(place)
+    periods = [each.every_ms / 1000 for each in history.schedules if each.after_rounds]
+    if periods and is_finished:
+        await place.client.mirrors.finish_round(place.prefix)
+    return Past(bool(history.schedules or history.window_ms), min(periods, default=None))
+
+
+async def end(place: FolderPlace) -> bool:
+    """
+    Detach the target's snapshot schedules from the mirror's rounds.  No round follows a promotion, so the schedules go
+    by the clock from now on.  Returns whether any waited.
+    """
+    schedules = (await _history(place)).schedules
+    if place.prefix != top_folder(place.prefix) or schedules == _by_clock(schedules):
+        return False
+    await place.client.history.configure(place.prefix, schedules=_by_clock(schedules))
+    return True
+
+
+def _by_clock(schedules: tuple[Schedule, ...]) -> tuple[Schedule, ...]:
+    return tuple(evolve(each, after_rounds=False) for each in schedules)
+
+
+async def as_of(place: Place, when: str) -> tuple[Place, State]:
+    """The newest copy that the target had by a time and still keeps.  Raises BadTime, HistoryGone, CommandFailed.
+
+    :param when: a time as people type it, or in a cluster the label of a snapshot.
+    """
+    return await (_bucket_as_of(place, when) if isinstance(place, BucketPlace) else _folder_as_of(place, when))
+
+
+async def _bucket_as_of(place: BucketPlace, when: str) -> tuple[Place, State]:
+    """A round saves its state last, so the time of that version is the end of the round."""
+    now, bucket = datetime.fromtimestamp(place.setup.runtime.wall_time(), UTC), place.bucket
+    if (time := parse_time(when, now)) > now:
+        raise BadTime(f"{time.isoformat()} lies in the future", "check the date and the time zone")
+    until_ms = round(time.timestamp() * 1000)
+    async for saved in bucket.versions(STATE):
+        saved_ms = saved.modified_ns // 10**6
+        if saved_ms <= until_ms and (state := await _of_a_round(place.load(saved.version))):
+            return evolve(place, bucket=evolve(bucket, until_ms=saved_ms)), state
+    is_unversioned = await bucket.has_versions() is False
+    hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else "choose another time"
+    raise HistoryGone(f"{place.title} keeps no copy from {show_time(until_ms)}", hint)
+
+
+async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
+    folder, history = top_folder(place.prefix), place.client.history
+    wanted = await history.moment(folder, when, partial=True)
+    snapshots = [each for each in reversed(await history.snapshots(folder)) if each.stamp <= wanted.stamp]
+    earlier = [Moment(folder, each.stamp, each.wall_ms, True, 0) for each in snapshots]
+    for moment in [wanted] * wanted.is_exact + earlier:
+        then = evolve(place, client=place.client.at(moment))
+        if (state := await _of_a_round(then.load())) is None:
+            continue
+        if ended := await _end_of_round(place, state, moment):
+            return evolve(place, client=place.client.at(ended)), state
+        newer = await count_newer(then, (await then.client.stat(place.prefix + STATE)).last_change_ms)
+        if not (newer and earlier and moment.stamp > earlier[0].stamp):  # else the last snapshot is the better copy
+            warn_of_newer(place, newer, "the history is too short")
+            return then, state
+    message = f"{place.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
+    raise HistoryGone(message, f"`dfs snapshot list {folder}` there shows what it keeps")
+
+
+async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
+    """The loaded state, or None if it is missing, damaged or not that of a finished round."""
+    try:
+        state = await loading
+    except StateDamaged:
+        return None
+    return state if state and state.position else None
+
+
+async def _end_of_round(place: FolderPlace, state: State, moment: Moment) -> Moment | None:
+    """The moment itself, or if it lies within a round, the end of the one before.  None if the history cannot tell."""
+    own, ended = [place.prefix + name for name in OWN_FILES], evolve(moment, stamp=state.own_stamp)
+    if not state.own_stamp or not state.is_of(await place.epoch()):
+        return moment if state.is_promoted else None
+    try:
+        async for each in place.client.history.diff(place.prefix, ended, moment):
+            if each.name not in own and not is_repaired(each.after):
+                return ended
+    except HistoryGone:
+        return None
+    return moment
+
+
+async def count_newer(place: FolderPlace, saved_ms: int) -> int:
+    """How many files were written after the state, which the last round saved at ``saved_ms``."""
+    own, newer = [place.prefix + name for name in OWN_FILES], 0
+    async for info in place.client.list(place.prefix):
+        newer += info.last_change_ms > saved_ms and info.name not in own and not is_repaired(info)
+    return newer
+
+
+def warn_of_newer(place: FolderPlace, newer: int, reason: str) -> None:
+    if newer:
+        message = f"the copy keeps {count(newer, 'file')} of a round that did not finish, because {reason}"
+        place.setup.observer.warn(message, "each file is whole")

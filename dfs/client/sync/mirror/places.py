@@ -1,0 +1,212 @@
+"""Where a copy lies: in a bucket, or in a folder of another cluster."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlsplit
+
+from attrs import evolve, frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unavailable
+from dfs.client.folders import under
+from dfs.client.sync.cluster import ToCluster
+from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listing
+from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.mirror.options import Setup, check_place, prefix_of
+from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
+from dfs.client.sync.options import S3, SCHEME
+from dfs.client.sync.route import FlatRoute
+from dfs.client.sync.sides import open_service
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.values import Properties
+from dfs.raft.survivor import epoch_of
+
+if TYPE_CHECKING:
+    from dfs.client.sync.bucket import Bucket
+
+JSON = "application/json"
+GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs gateway
+
+
+class Site(NamedTuple):
+    """
+    The location of a mirror's copy.  If it is in a dfs cluster, ``cluster`` has the first 16 digits of that cluster's
+    id.
+    """
+
+    cluster: str
+    top_folder: str
+    title: str
+
+
+def comparison(
+    route: FlatRoute, source: Callable[[], Listing], target: Callable[[], Listing], delete: bool
+) -> FlatComparison:
+    """A comparison of two listings that leaves out the mirror's own files."""
+    excludes, reactor = Excludes([f"/{name}" for name in OWN_FILES]), route.runtime.reactor
+    return FlatComparison(source, target, route.is_same, delete, excludes, "", reactor, route.options.at_once)
+
+
+async def stored_entry(client: BaseClient, prefix: str, path: str) -> Entry | None:
+    """Look up a file, or return None.  This uses ``open``, because those calls are batched."""
+    try:
+        info = (await client.open(prefix + path)).info
+    except (FileNotFound, BadName):  # the second: no file can have so long a name
+        return None
+    return Entry(info.size, info=info)
+
+
+@frozen
+class FolderPlace:
+    """A folder of a cluster."""
+
+    setup: Setup
+    client: BaseClient
+    prefix: str
+    title: str
+
+    def listing(self) -> Listing:
+        return stored_listing(self.client, self.prefix)
+
+    async def lookup(self, path: str) -> Entry | None:
+        return await stored_entry(self.client, self.prefix, path)
+
+    async def load(self) -> State | None:
+        try:
+            async with await self.client.open(self.prefix + STATE) as file:
+                return decode(await file.read_range(0, file.size), self.title, str(file.info.file_id))
+        except FileNotFound:
+            return None
+
+    async def save(self, state: State) -> State:
+        """
+        Save the state, and return it with its new version.  Raises PreconditionFailed if another one was saved
+        meanwhile.
+        """
+        result = await self.client.upload(
+            state.encode(), self.prefix + STATE, replace=not state.version, if_version=int(state.version or 0) or None,
+            replication=self.setup.transfer.replication, properties=Properties(content_type=JSON),
+        )  # fmt: skip
+        return evolve(state, version=str(result.file_id))
+
+    async def fenced(self, state: State) -> FolderPlace:
+        """The same place, but its changes are refused once the fence is deleted.  A missing fence is made only while
+        ``state`` is the present one, so never after a promotion.  Raises Fenced."""
+        with suppress(FileNotFound):
+            return evolve(self, client=self.client.fenced_by((await self.client.stat(self.prefix + FENCE)).file_id))
+        with suppress(FileExists):
+            await self.client.fenced_by(int(state.version)).upload(b"", self.prefix + FENCE)
+        return evolve(self, client=self.client.fenced_by((await self.client.stat(self.prefix + FENCE)).file_id))
+
+    async def own_stamp(self) -> int:
+        return (await self.client.history.moment(self.prefix, partial=True)).stamp
+
+    async def epoch(self) -> int:
+        """The cluster's epoch, which changes with each recovery."""
+        return epoch_of((await self.client.status()).term)
+
+    async def site(self) -> Site:
+        status = await self.client.status()
+        address = min((member.address for member in status.members), default="")
+        return Site(status.cluster_id.hex()[:16], top_folder(self.prefix), f"{self.title} at {address}")
+
+    def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
+        use = self.setup
+        return ToCluster(client, use.transfer, use.runtime, prefix, self.client, self.prefix, repairs, limit=use.limit)
+
+    def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
+        return FolderPlace(self.setup, client, prefix, "").route_from(self.client, self.prefix)
+
+
+@frozen
+class BucketPlace:
+    """The objects of a bucket below a prefix.  It has the calls of FolderPlace."""
+
+    setup: Setup
+    bucket: Bucket
+    title: str
+
+    def listing(self) -> Listing:
+        return self.bucket.entries()
+
+    async def lookup(self, path: str) -> Entry | None:
+        from dfs.client.sync.bucket import Refused
+
+        try:
+            return await self.bucket.head(path)
+        except (FileNotFound, Refused):  # the second: no object can have this name
+            return None
+        except Unavailable:
+            raise
+        except DFSError:
+            return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
+
+    async def load(self, version: str = "") -> State | None:
+        service, at = self.bucket.service, self.bucket.at(STATE, version)
+
+        def read() -> State:
+            found = service.client.get_object(**at)
+            can_be_promoted = GATEWAY_ID.fullmatch(found["ResponseMetadata"].get("HostId", ""))
+            return decode(found["Body"].read(), self.title, found["ETag"] if can_be_promoted else "")
+
+        try:
+            return await service.run(read)
+        except FileNotFound:
+            return None
+
+    async def save(self, state: State) -> State:
+        """
+        Save the state in the bucket.  Only a state in a dfs cluster has a version, because some other services refuse
+        conditional writes.
+        """
+        headers = {"Content-Type": JSON} | ({"If-Match": state.version} if state.version else {})
+        etag = await self.bucket.send("put_object", STATE, state.encode(), Headers=headers)
+        return evolve(state, version=state.version and etag)
+
+    async def fenced(self, state: State) -> BucketPlace:
+        """S3 cannot make the change of one object depend on another, so a bucket has no fence."""
+        return self
+
+    async def own_stamp(self) -> int:
+        return 0
+
+    async def epoch(self) -> int:
+        return -1
+
+    async def site(self) -> Site:
+        service, url = self.bucket.service, urlsplit(self.bucket.service.url)
+        host = url.netloc.rpartition("@")[2]  # without a password
+        return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
+
+    def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
+        from dfs.client.sync.s3 import ToBucket
+
+        use = self.setup
+        return ToBucket(client, use.transfer, use.runtime, prefix, self.bucket, limit=use.limit)
+
+    def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
+        from dfs.client.sync.s3 import FromBucket
+
+        return FromBucket(client, self.setup.transfer, self.setup.runtime, prefix, self.bucket)
+
+
+Place = FolderPlace | BucketPlace
+
+
+@asynccontextmanager
+async def open_place(setup: Setup, text: str) -> AsyncIterator[Place]:
+    """The place that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
+    check_place(text)
+    if text.startswith(S3):
+        async with open_service(setup.transfer, setup.runtime) as service:
+            from dfs.client.sync.bucket import Bucket
+
+            name, _, key = text.removeprefix(S3).partition("/")
+            yield BucketPlace(setup, Bucket(service, name, under(key)), under(text))
+    else:
+        async with setup.copy_cluster() as client:
+            yield FolderPlace(setup, client, prefix_of(text), SCHEME + prefix_of(text))

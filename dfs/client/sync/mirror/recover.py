@@ -1,0 +1,233 @@
+"""When the first site is gone: a promotion puts a copy to use, and a restore fetches it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from attrs import evolve, frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import pause
+from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
+from dfs.client.health.words import count
+from dfs.client.history import Difference
+from dfs.client.many import Ended
+from dfs.client.sync.compare import Change, Listing, Step, stored_listing
+from dfs.client.sync.mirror import census, past
+from dfs.client.sync.mirror.options import Setup, prefix_of
+from dfs.client.sync.mirror.places import FolderPlace, Place, comparison, open_place
+from dfs.client.sync.mirror.run import WATCH_EVERY
+from dfs.client.sync.mirror.settings import apply_settings
+from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State
+from dfs.client.sync.objects import is_repaired
+from dfs.protocol.messages import Moment
+from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.errors import CommandFailed, UsageError
+
+NOTICED = 2 * WATCH_EVERY
+"""Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
+
+
+Ask = Callable[[int], Awaitable[None]]
+"""Is awaited before so many names are undone.  It raises to prevent that."""
+
+
+@frozen
+class Recovered:
+    """The copy holds ``folder`` as of ``time_ms``, which is None if no round was finished.
+
+    :ivar missing: the copy lacks at least so many of the files that the mirror recorded, or has them outdated.
+    :ivar undone: how many names of an unfinished round were put back.
+    """
+
+    folder: str
+    time_ms: int | None
+    missing: int
+    undone: int = 0
+
+    @property
+    def is_complete(self) -> bool:
+        return self.time_ms is not None and not self.missing
+
+
+class Inventory:
+    """Compares a copy with what its mirror recorded."""
+
+    def __init__(self, state: State) -> None:
+        self._state, self._found, self._names = state, census.Census(), 0
+
+    async def count(self, listing: Listing) -> Listing:
+        """Pass a listing through, and count its names."""
+        async for path, entry in listing:
+            self._names += path not in OWN_FILES
+            self._found[census.slot(path)] += census.is_file(path)
+            yield path, entry
+
+    def missing(self) -> int:
+        state = self._state
+        short = (census.decode(state.census) - self._found).total()
+        if not state.census and state.position:  # it counts names, of which the top folder's marker is never copied
+            short = state.files - self._names - 1
+        return max(short, sum(size >= 0 for size in state.owed.values()))
+
+
+def _recovered(place: Place, state: State, missing: int, undone: int = 0) -> Recovered:
+    if missing:
+        message = f"{place.title} lacks at least {count(missing, 'file')} that the mirror recorded"
+        hint = "they were refused, removed there, or deleted by an unfinished round; try `dfs mirror restore --at TIME`"
+        place.setup.observer.warn(message, hint)
+    return Recovered(state.folder, state.position_ms if state.position else None, missing, undone)
+
+
+async def _state_of(place: Place, state: State | None = None) -> State:
+    """Load the mirror's state, and warn of what the copy lacks.  Raises FileNotFound."""
+    warn = place.setup.observer.warn
+    if (state := state or await place.load()) is None:
+        raise FileNotFound(f"no mirror has written to {place.title}", "check the name; `dfs sync` copies any folder")
+    if not state.position:
+        warn("the mirror never finished its first round, so files are missing")
+    for path in (path for path, size in state.owed.items() if size >= 0):
+        warn(f"{state.folder}{path} could not be copied, so it is missing or outdated")
+    return state
+
+
+async def _put_to_use(client: BaseClient, prefix: str, state: State, warn: Callable[[str], None]) -> None:
+    with suppress(FileExists):
+        await client.folders.make(prefix)  # a bucket stays while it is empty
+    if prefix != top_folder(prefix):
+        warn(f"{prefix} is not a top folder, so it does not get the settings of {state.folder}")
+    elif others := await apply_settings(client, prefix, state.settings):
+        warn(f"{state.folder} had settings that you must set yourself: {', '.join(others)}")
+
+
+def _last_round(place: FolderPlace, state: State) -> Moment:
+    return Moment(top_folder(place.prefix), state.own_stamp, state.position_ms, True, 0)
+
+
+async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | None:
+    """What has changed since the last finished round.  None if the history does not reach back to it.
+
+    A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back."""
+    if not state.is_of(await place.epoch()):
+        return None
+    own, history, torn = [place.prefix + name for name in OWN_FILES], place.client.history, []
+    try:
+        async for each in history.diff(place.prefix, _last_round(place, state)):
+            if each.name not in own and not is_repaired(each.after):
+                later = [former.info async for former in history.former(each.name) if former.until > state.own_stamp]
+                torn.append(evolve(each, before=next(filter(is_repaired, reversed(later)), each.before)))
+    except HistoryGone:
+        return None
+    return torn
+
+
+async def _shut_out_mirror(place: FolderPlace, state: State) -> State:
+    """Mark the copy as promoted, and delete its fence.  Returns the state, which may be of a later round by now."""
+    was_promoted, warn = state.is_promoted, place.setup.observer.warn
+    while not state.is_promoted:
+        try:
+            state = await place.save(evolve(state, is_promoted=True))
+        except PreconditionFailed:  # the mirror has finished another round
+            state = await place.load() or evolve(state, version="")
+    try:
+        await place.client.delete(place.prefix + FENCE)
+    except FileNotFound:
+        if not was_promoted and not state.own_stamp:
+            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {NOTICED:.0f} s for it to stop"
+            warn(message, "to be sure that it writes no more, run `dfs user revoke` for its user")
+            await pause(place.setup.runtime.reactor, NOTICED)
+    return state
+
+
+async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, ask: Ask | None) -> int:
+    """
+    Undo the changes of an unfinished round.  Returns the number of names restored.
+
+    :param saved_ms: when the last finished round saved its state.
+    """
+    client, prefix = place.client, place.prefix
+    if (torn := await _torn_round(place, state)) is None:
+        past.warn_of_newer(place, await past.count_newer(place, saved_ms), "the history is too short")
+        return 0
+    if torn:
+        if ask:
+            await ask(len(torn))
+        result = await client.history.undo(prefix, _last_round(place, state), delete=True, differences=torn)
+        if failed := result.failed:
+            raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "run the same command again")
+    return len(torn)
+
+
+async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | None = None) -> Recovered:
+    """Put the copy ``dfs:FOLDER`` to use.  It can be repeated.  Raises DFSError, CommandFailed, UsageError.
+
+    It asks before it changes anything.  What it undoes is found once more after the mirror is shut out, because that
+    may have gone on writing until then.
+
+    :param keep_newer: do not undo what changed after the last finished round.
+    """
+    prefix = prefix_of(copy)
+    async with setup.copy_cluster() as client:
+        place = FolderPlace(setup, client, prefix, copy)
+        state, undone = await _state_of(place), 0
+        saved_ms = (await client.stat(prefix + STATE)).last_change_ms
+        if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(place, state)):
+            await ask(len(torn))
+            ask = None
+        was_promoted, state = state.is_promoted, await _shut_out_mirror(place, state)
+        if state.own_stamp and not keep_newer:
+            undone = await _undo_torn_round(place, state, saved_ms, ask)
+        elif state.position and not (keep_newer or was_promoted):
+            past.warn_of_newer(place, await past.count_newer(place, saved_ms), "it was written through S3")
+        if (missing := state.missing) < 0:
+            inventory = Inventory(state)
+            async for _ in inventory.count(place.listing()):
+                pass
+            missing = inventory.missing()
+        if (promoted := evolve(state, own_stamp=0, missing=missing)) != state:  # the folder may be at its quota by now
+            await place.save(promoted)  # from now on, changes are those of users
+        await _put_to_use(client, prefix, state, setup.observer.warn)
+        if await past.end(place) and state.settings.get("schedules"):  # the source's could thin the copy's past out
+            setup.observer.warn(f"{prefix} keeps its own snapshot schedules, and does not get those of {state.folder}")
+    return _recovered(place, state, missing, undone)
+
+
+async def restore(setup: Setup, copy: str, folder: str, force: bool = False, at: str | None = None) -> Recovered:
+    """Fetch a copy into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What fails for single names is only
+    told to the observer.  Raises DFSError, CommandFailed, UsageError.
+
+    :param force: replace files that differ from the copy.
+    :param at: take the copy as it was at this time, or in this snapshot.
+    """
+    prefix, observer, failures = prefix_of(folder), setup.observer, 0
+
+    def ended(end: Ended) -> None:
+        nonlocal failures
+        failures += end.error is not None
+        observer.ended(end)
+
+    async def wanted(steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        async for step in steps:
+            assert isinstance(step, Change)
+            if step.action == "same":
+                ended(Ended(prefix + step.path, "", step.entry.size, True, None))
+            elif step.former and not force:
+                taken = FileExists("another file has this name", "--force replaces it")
+                ended(Ended(prefix + step.path, "", 0, False, taken))
+            else:
+                yield step
+
+    async with setup.folder_cluster() as client, open_place(setup, copy) as present:
+        place, then = (present, None) if at is None else await past.as_of(present, at)
+        state, site = await _state_of(place, then), await present.site()
+        if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
+            raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
+        route, inventory = place.route_to(client, prefix), Inventory(state)
+        stored = partial(stored_listing, client, prefix)
+        steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()
+        await route.transfer(wanted(steps), ended, observer.progress)
+        if not failures:  # a quota or a rule of expiry could hinder the next try
+            await _put_to_use(client, prefix, state, observer.warn)
+    return _recovered(place, state, inventory.missing())

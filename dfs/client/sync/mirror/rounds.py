@@ -1,0 +1,326 @@
+"""One round of a mirror: the target gets the folder as it was at the round's snapshot.
+
+Each step can be repeated, so a round that was cut short simply runs again.
+
+- The feed tells which names have changed.  Everything is compared only in the first round, after a gap in the feed,
+  and when the target is not where the mirror left it, or was recovered.
+- A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
+  That a listing lacks it is never enough.  Nor is a record from before the target's first round.
+- Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
+- A name that the target refuses is *owed*: the state remembers it, and the round goes on.
+- Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are judged by themselves.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Coroutine
+from functools import partial
+from typing import Any, TypeVar
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import gather, locked
+from dfs.client.errors import (
+    BadRequest,
+    ChunkUnreachable,
+    ChunkUnreadable,
+    DFSError,
+    Fenced,
+    Forbidden,
+    HistoryGone,
+    Unavailable,
+)
+from dfs.client.folders import is_marker
+from dfs.client.many import Ended
+from dfs.client.results import RoundResult
+from dfs.client.sync.compare import BATCH, Change, Entry, Listing, Step, stored_listing
+from dfs.client.sync.mirror import census
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.places import Place, comparison, stored_entry
+from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
+from dfs.protocol.messages import ChangeKind, Mirror, Moment
+from dfs.runtime.locks import Semaphore
+
+MAX_OWED = 1000
+"""With more refused names than this something is wrong with the target, and the round does not finish."""
+
+MASS_DELETE = 100
+"""Deletes are held back when the folder has lost at least so many files, and more than half of them, within a day."""
+
+DAY_MS = 86_400_000
+
+T = TypeVar("T")
+Lookup = Callable[[str], Coroutine[Any, Any, Entry | None]]
+Paths = Callable[[], AsyncIterator[str]]
+"""Gives paths in order."""
+
+
+class Round:
+    """
+    One round of a mirror.
+
+    :param retries: also try the owed names again.
+    :ivar obstacle: why the round could not finish, apart from ``held`` deletes.
+    """
+
+    def __init__(
+        self, setup: Setup, client: BaseClient, mirror: Mirror, place: Place, state: State, retries: bool
+    ) -> None:
+        self._setup, self._client, self._mirror, self._place, self._state = setup, client, mirror, place, state
+        self._folder, self._retries = mirror.folder, retries
+        self._source = client.at(self._moment(mirror.round))
+        self._route = place.route_from(self._source, mirror.folder)
+        self._sizes: dict[str, int] = {}  # of the files under way
+        self._census = census.Census()
+        self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
+        self._lost = 0  # files that those deleted
+        self.owed = {} if retries else dict(state.owed)
+        self.counts: Counter[str] = Counter()
+        self.held = 0
+        self.is_full = False
+        self.obstacle: DFSError | None = None
+
+    @property
+    def is_finished(self) -> bool:
+        return self.obstacle is None and not self.held
+
+    def result(self, seconds: float) -> RoundResult:
+        counts = self.counts
+        return RoundResult(
+            self._folder, self._mirror.round_ms, counts["files"], counts["bytes"], counts["deleted"], len(self.owed),
+            self.held, self.is_full, self.is_finished, seconds,
+        )  # fmt: skip
+
+    def _moment(self, stamp: int) -> Moment:
+        return Moment(self._folder, stamp, 0, True, 0)
+
+    async def run(self) -> None:
+        """Run the round.  Raises DFSError if either side cannot be used."""
+        mirror, state = self._mirror, self._state
+        changes = await self._changes(0)
+        retried = state.owed if self._retries else {}
+        is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= mirror.position
+        self.is_full = changes is None or not is_in_step
+        for path in changes or ():
+            self.owed.pop(path, None)
+        if changes is None or self.is_full:
+            listing = partial(stored_listing, self._source, self._folder)
+            copies = comparison(self._route, listing, self._place.listing, False).changes()
+        else:
+            changed = _paths(changes, ChangeKind.PUT)
+            copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
+        await self._route.transfer(self._only("copy", copies), self._ended, self._setup.observer.progress)
+        if self.obstacle is not None:
+            return
+        await self._count(changes)
+        vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
+        if allowed := await self._guard(vanished):
+            await self._delete(allowed)
+        if self.held:
+            self.owed = retried | self.owed
+        else:
+            await self._delete(partial(_sorted, set(retried)))
+        if self.obstacle is not None:
+            self.held = 0  # a count that is reported is that of a round which ran to its end
+
+    def next_state(self) -> State:
+        """What the target is to say after a round without an obstacle."""
+        mirror, found, peak = self._mirror, self._census, self._peak()
+        state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed)
+        if self.held:
+            kept = found | census.decode(state.census) if self._later is None else found
+            state = evolve(state, census=census.encode(kept), census_at=0)
+            return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
+        if self._later is not None:
+            peak = found.total() + self._lost, mirror.round // 1000
+        files, at_ms = max(peak, (found.total(), mirror.round // 1000))
+        state = evolve(state, census=census.encode(found), census_at=mirror.round)
+        return evolve(state, is_holding=False, files=found.total(), peak=files, peak_ms=at_ms)
+
+    # ---- what has changed
+
+    async def _changes(self, since: int) -> dict[str, ChangeKind] | None:
+        """The last change of each path since the position, or a later stamp.  None if the feed does not reach back."""
+        after, found = max(since, self._mirror.position, self._state.first), dict[str, ChangeKind]()
+        while after < self._mirror.round:
+            try:
+                page = await self._client.history.changes(self._folder, after)
+            except HistoryGone:
+                return None
+            for each in page.changes:
+                if each.stamp <= self._mirror.round and each.kind is not ChangeKind.ERASED:  # of an older version
+                    found[each.name.removeprefix(self._folder)] = each.kind
+            after = page.position
+        return found
+
+    async def _count(self, changes: dict[str, ChangeKind] | None) -> None:
+        """Take the census of the round's snapshot: from the last one and the changes, or else from a listing."""
+        mirror, state = self._mirror, self._state
+        if changes is None or self.is_full or state.census_at != mirror.position:
+            self._census = await census.take(stored_listing(self._source, self._folder))
+        else:
+            before = partial(stored_entry, self._client.at(self._moment(mirror.position)), self._folder)
+            self._census = census.decode(state.census)
+            self._census.update(map(census.slot, filter(census.is_file, _paths(changes, ChangeKind.PUT))))
+            self._census.subtract(await census.take(self._looked_up(partial(_sorted, set(changes)), before)))
+        if not state.census:  # its numbers count markers too
+            markers = max(0, mirror.round_files - self._census.total())
+            self._state = evolve(state, files=max(0, state.files - markers), peak=max(0, state.peak - markers))
+
+    async def _vanished_in_gap(self) -> AsyncIterator[str]:
+        if self._mirror.position >= self._state.first:
+            moments = self._moment(self._mirror.position), self._moment(self._mirror.round)
+            async for each in self._client.history.diff(self._folder, *moments):
+                if each.after is None:
+                    yield each.name.removeprefix(self._folder)
+
+    def _compared(self, paths: Paths, delete: bool) -> AsyncIterator[Step]:
+        """How the sides differ at these paths."""
+        source = partial(self._looked_up, paths, partial(stored_entry, self._source, self._folder))
+        target = partial(self._looked_up, paths, self._place.lookup)
+        return comparison(self._route, source, target, delete).changes()
+
+    async def _looked_up(self, paths: Paths, lookup: Lookup) -> Listing:
+        turns = Semaphore(2 * self._setup.transfer.at_once)
+        async for batch in _batches(paths(), BATCH):
+            found = await gather(self._setup.runtime.reactor, (locked(turns, partial(lookup, path)) for path in batch))
+            for path, entry in zip(batch, found, strict=True):
+                if entry is not None:
+                    yield path, entry
+
+    async def _only(self, action: str, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        async for step in steps:
+            if isinstance(step, Change) and step.action == action:
+                if action == "copy":
+                    self._sizes[step.path] = step.entry.size
+                yield step
+
+    # ---- copies and deletes
+
+    def _ended(self, end: Ended) -> None:
+        path = end.name.removeprefix(self._folder)
+        size = self._sizes.pop(path)
+        if end.error is not None:
+            self._fail(path, size, end.error)
+        else:
+            self.owed.pop(path, None)
+            self.counts.update(files=1, bytes=end.size)
+
+    def _fail(self, path: str, size: int, error: DFSError) -> None:
+        if isinstance(error, Fenced):  # all further changes would be refused too
+            raise error
+        self._setup.observer.failed(self._folder + path, error)
+        if isinstance(error, BadRequest | Forbidden | ChunkUnreadable) and not isinstance(error, ChunkUnreachable):
+            self._owe(path, size)
+        else:
+            self.obstacle = self.obstacle or error
+
+    def _owe(self, path: str, size: int) -> None:
+        if len(self.owed) < MAX_OWED or path in self.owed:
+            self.owed[path] = size
+        else:
+            self.obstacle = DFSError(f"more than {MAX_OWED} names were refused", "see the log of `dfs mirror run`")
+
+    async def _delete(self, paths: Paths) -> None:
+        """A file that is as large as an owed one may be that file under its former name, so it stays until then."""
+        owed_sizes = {size for size in self.owed.values() if size > 0}
+
+        async def remove(change: Change) -> None:
+            if change.entry.size in owed_sizes:
+                return self._owe(change.path, DELETE)
+            try:
+                await self._route.remove(change)
+                self.counts["deleted"] += 1
+            except Unavailable:
+                raise
+            except DFSError as error:
+                self._fail(change.path, DELETE, error)
+
+        changes = self._only("delete", self._compared(paths, delete=True))
+        async for batch in _batches(changes, self._setup.transfer.at_once):
+            await gather(self._setup.runtime.reactor, map(remove, batch))
+
+    # ---- the guard against a source that was emptied
+
+    async def _guard(self, vanished: Paths) -> Paths | None:
+        """Set ``held``.  Returns the paths that may be deleted, if any."""
+        if self._mirror.confirmed:
+            self._later = await self._changes(self._mirror.confirmed)
+        if self._later is None:
+            count = 0
+            async for path in vanished():
+                count += census.is_file(path)
+            if count and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
+                self.held = count
+            return None if self.held else vanished
+        deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
+        self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._place.lookup))
+        left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
+        if self._lost < (max(MASS_DELETE, left + 1) if left else 1):
+            return vanished
+        self.held = self._lost
+        return partial(_without, vanished, deleted)
+
+    def _peak(self) -> tuple[int, int]:
+        """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
+        state, now_ms = self._state, self._mirror.round // 1000
+        is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
+        return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
+
+    async def _has_shrunk(self, vanished: Paths) -> bool:
+        """
+        Whether the folder has lost so many files that deletes must be held.  Once deletes are held, only the return of
+        the lost files counts.  New files do not make up for them.
+        """
+        left = self._census.total()
+        if self._state.is_holding and self._mirror.position:
+            former, kept = self._client.at(self._moment(self._mirror.position)), self._state.files
+            kept -= await _count_files(self._looked_up(vanished, partial(stored_entry, former, self._folder)))
+            left = min(left, kept)
+        return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
+
+    async def _is_emptied(self, vanished: Paths) -> bool:
+        """Whether no file of the last round is left.  That is so too if the folder was removed and made again."""
+        former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
+        gone, after, had_any = vanished(), "", not self._mirror.position
+        path, own = await anext(gone, None), [self._folder + name for name in OWN_FILES]
+        while files := (await former.folders.page(self._folder, delimiter="", after=after, limit=100)).files:
+            for name in (each.name for each in files if not is_marker(each) and each.name not in own):
+                while path is not None and self._folder + path < name:
+                    path = await anext(gone, None)
+                if path is None or self._folder + path != name or not self._mirror.position:
+                    return False
+                had_any = True
+            after = files[-1].name
+        return had_any
+
+
+def _paths(changes: dict[str, ChangeKind], kind: ChangeKind) -> set[str]:
+    return {path for path, found in changes.items() if found is kind}
+
+
+async def _count_files(listing: Listing) -> int:
+    return (await census.take(listing)).total()
+
+
+async def _without(paths: Paths, spared: set[str]) -> AsyncIterator[str]:
+    async for path in paths():
+        if path not in spared:
+            yield path
+
+
+async def _sorted(paths: set[str]) -> AsyncIterator[str]:
+    for path in sorted(paths):
+        yield path
+
+
+async def _batches(items: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
+    batch = []
+    async for item in items:
+        batch.append(item)
+        if len(batch) == size:
+            yield batch
+            batch = []
+    yield batch

@@ -1,0 +1,226 @@
+"""A running mirror: round after round, through the outages of both sides."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+from attrs import evolve
+from twisted.internet.defer import Deferred
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import after, at_most, gather, pause
+from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed
+from dfs.client.results import RoundResult
+from dfs.client.sync.mirror import past
+from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.places import FolderPlace, Place, open_place
+from dfs.client.sync.mirror.rounds import Round
+from dfs.client.sync.mirror.settings import settings_of
+from dfs.client.sync.mirror.state import State
+from dfs.client.sync.observer import SyncObserver
+from dfs.client.sync.route import RateLimit
+from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
+from dfs.runtime.errors import CommandFailed, UsageError
+
+LONGEST_REST = 3600.0
+"""Seconds between two rounds, and between two tries of the owed names, at most."""
+
+LONGEST_BACKOFF = 60.0
+WATCH_EVERY = 5.0
+"""Seconds after which a long round looks whether it may still write.  In a bucket nothing else stops it."""
+
+TAKE_OVER = "choose another target; to overwrite this one, run the command once with --once --take-over"
+
+
+async def check_apart(client: BaseClient, mirror: Mirror, place: Place, observer: SyncObserver) -> tuple[str, str]:
+    """The id of the source cluster, and the words that name the target.  Raises UsageError if the sides overlap."""
+    cluster, site = (await client.status()).cluster_id.hex(), await place.site()
+    if site.cluster == cluster[:16]:
+        if site.top_folder == mirror.folder:
+            raise UsageError(f"{site.title} lies in the mirrored folder itself", "name the other cluster or service")
+        observer.warn(f"{site.title} is in the same cluster as {mirror.folder}, so it is no backup")
+    return cluster, site.title
+
+
+def check_owner(state: State, cluster: str, mirror: Mirror, place: Place) -> None:
+    """Raises CommandFailed unless this mirror may write to the place.  One that was removed and added again may."""
+    if state.is_promoted:
+        raise CommandFailed(f"{place.title} was promoted and is in use, so the mirror leaves it alone", TAKE_OVER)
+    if (state.cluster, state.folder, state.name) != (cluster, mirror.folder, mirror.name):
+        whose = "this cluster" if state.cluster == cluster else f"another cluster ({state.cluster})"
+        raise CommandFailed(f"{place.title} holds the mirror {state.name} of {state.folder} in {whose}", TAKE_OVER)
+
+
+class Runner:
+    """A DFSError is an outage, and is tried again.  A CommandFailed or UsageError ends the run."""
+
+    def __init__(self, setup: Setup, options: MirrorOptions) -> None:
+        self._options, self._observer, self._reactor = options, setup.observer, setup.runtime.reactor
+        self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
+        self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
+        self._has_begun = self._renews = False
+        self._cluster = self._target = ""
+        self._backoff = self._round_at = self._retry_at = self._retry_after = 0.0
+        self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
+        self._saved_settings: dict[str, Any] | None = None
+
+    async def run(self) -> RoundResult:
+        """
+        Run rounds forever, retrying after outages.  With ``once`` it returns, or raises the DFSError of an outage.
+        """
+        while True:
+            try:
+                async with self._setup.folder_cluster() as client:
+                    return await self._with_source(client)
+            except DFSError as error:
+                if self._options.once or (isinstance(error, PermissionDenied) and not self._target):
+                    raise
+                self._observer.problem(error, "; ".join(filter(None, (error.hint, "the mirror keeps trying"))))
+            self._backoff = min(max(2 * self._backoff, 1.0), LONGEST_BACKOFF)
+            await pause(self._reactor, self._backoff)
+
+    async def _with_source(self, client: BaseClient) -> RoundResult:
+        mirror = (await self._find(client))[0]
+        await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
+        self._target = self._target or self._options.target
+        try:
+            async with open_place(self._setup, self._options.target) as place:
+                self._cluster, self._target = await check_apart(client, mirror, place, self._observer)
+                return await self._rounds(client, place)
+        except (DFSError, CommandFailed) as error:
+            with suppress(DFSError, CommandFailed):  # the source may be what is away
+                if (mirror := (await self._find(client))[0]).runner == self._number or not self._options.once:
+                    await self._report(client, mirror, MirrorStep.REPORT, problem=_cut(error.message))
+            raise
+
+    async def _rounds(self, client: BaseClient, place: Place) -> RoundResult:
+        while True:
+            mirror, is_behind = await self._find(client)
+            began, settings = self._reactor.seconds(), await settings_of(client, mirror.folder)
+            if is_behind or settings != self._saved_settings or self._options.once or self._is_due(mirror):
+                is_resumed = bool(mirror.round) and not self._renews
+                done, result = await self._round(client, mirror, place, settings)
+                if is_resumed and (await self._find(client))[1]:
+                    continue  # its snapshot was old
+                if self._options.once:
+                    if done.obstacle is not None:
+                        raise done.obstacle
+                    return result
+                if self._renews:  # the next round does the same work again
+                    await pause(self._reactor, min(2 * (self._reactor.seconds() - began), LONGEST_REST))
+            await pause(self._reactor, self._options.interval)
+
+    def _is_due(self, mirror: Mirror) -> bool:
+        """Whether a round is needed although the folder has not changed."""
+        now, report = self._reactor.seconds(), mirror.report
+        is_open = mirror.round or mirror.doubted > mirror.position or report.problem or now >= self._unkept_at
+        return bool(is_open or (report.refused and now >= self._retry_at) or now > self._round_at + LONGEST_REST)
+
+    async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
+        """The mirror, and whether the folder has changed.  Raises CommandFailed if this process may not go on."""
+        try:
+            found = await client.mirrors.find(self._options.name)
+        except FileNotFound as error:
+            raise CommandFailed(error.message, error.hint, error.exit_code) from None
+        if self._has_begun and found.mirror.runner not in (0, self._number):
+            raise CommandFailed(f"another process has taken over the mirror {found.mirror.name}", "run only one")
+        return found.mirror, found.lag_ms is not None
+
+    async def _load(self, mirror: Mirror, place: Place) -> State | None:
+        """
+        Load the mirror's state from the target.  None if the target has no state, or is taken over.  Raises
+        CommandFailed if it is not this mirror's.
+        """
+        if self._options.take_over and not self._has_begun:
+            return None
+        if (state := await place.load()) is not None:
+            check_owner(state, self._cluster, mirror, place)
+        return state
+
+    async def _round(
+        self, client: BaseClient, mirror: Mirror, place: Place, settings: dict[str, Any]
+    ) -> tuple[Round, RoundResult]:
+        state, began = await self._load(mirror, place), self._reactor.seconds()
+        step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
+        mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
+        self._has_begun, self._renews, retries = True, False, began >= self._retry_at
+        try:
+            if state is None or state.added != mirror.added:
+                new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
+                await past.begin(place)
+                state = await place.save(evolve(new, files=mirror.round_files, version=state.version if state else ""))
+            epoch = await place.epoch()
+            state = evolve(state, position=state.position if state.is_of(epoch) else 0, own_epoch=epoch)
+            work = Round(self._setup, client, mirror, await place.fenced(state), state, retries)
+            await self._watched(work, client, mirror, place)
+            keeps_past = mirror.report.keeps_past
+            if work.obstacle is None:
+                version = latest.version if (latest := await self._load(mirror, place)) else ""
+                own_stamp = await place.own_stamp()
+                await place.save(evolve(work.next_state(), settings=settings, own_stamp=own_stamp, version=version))
+                keeps_past = await self._keep(work, place)
+            renews, problem = not work.is_finished, work.obstacle.message if work.obstacle else ""
+            await self._report(
+                client, mirror, MirrorStep.REPORT if renews else MirrorStep.FINISH,
+                problem=_cut(problem), refused=len(work.owed), held_deletes=work.held, keeps_past=keeps_past,
+            )  # fmt: skip
+        except (CommandFailed, DFSError) as error:
+            with suppress(DFSError):
+                if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
+                    await client.mirrors.move(mirror, self._number, MirrorStep.DOUBT)
+            if isinstance(error, PreconditionFailed):
+                await self._load(mirror, place)  # it raises the better sentence if the target was promoted
+            raise
+        self._renews, self._saved_settings, self._round_at, self._backoff = renews, settings, began, 0.0
+        if retries:
+            self._retry_after = min(max(2 * self._retry_after, self._options.interval), LONGEST_REST) * bool(work.owed)
+            self._retry_at = self._reactor.seconds() + self._retry_after
+        if work.held:
+            held = DFSError(f"most of {mirror.folder} is gone, so the deletes are held back")
+            hint = f"if you mean them, run `dfs mirror confirm {mirror.name} --count {work.held}`"
+            self._observer.problem(held, hint)
+        self._observer.round_ended(result := work.result(self._reactor.seconds() - began))
+        return work, result
+
+    async def _keep(self, work: Round, place: Place) -> bool | None:
+        """Returns whether the target keeps a past.  A round may end just after a snapshot, so one more follows it."""
+        found = await past.keep(place, work.is_finished)
+        has_changed = work.counts["files"] or work.counts["deleted"]
+        self._unkept_at = self._reactor.seconds() + found.period if found.period and has_changed else inf
+        if found.is_kept is False and work.is_full:
+            schedule = "an admin there sets one with `dfs snapshot schedule --after-rounds`"
+            hint = schedule if isinstance(place, FolderPlace) else "turn on the bucket's versioning"
+            self._observer.warn(f"{place.title} keeps no past, so a file that is overwritten is lost there too", hint)
+        return found.is_kept
+
+    async def _watched(self, work: Round, client: BaseClient, mirror: Mirror, place: Place) -> None:
+        """Run the round, but stop it if the mirror is removed or taken over, or if the target is promoted."""
+        ended: Deferred[None] = Deferred()
+
+        async def copy() -> None:
+            await work.run()
+            ended.callback(None)
+
+        async def watch() -> None:
+            while True:
+                await at_most(self._reactor, WATCH_EVERY, after(ended))
+                if ended.called:
+                    return
+                with suppress(DFSError):  # the round finds an outage by itself
+                    await self._find(client)
+                    await self._load(mirror, place)
+
+        await gather(self._reactor, (copy(), watch()))
+
+    async def _report(self, client: BaseClient, mirror: Mirror, step: MirrorStep, **changes: Any) -> Mirror:
+        report: MirrorReport = evolve(mirror.report, target=_cut(self._target), **changes)
+        try:
+            return await client.mirrors.move(mirror, self._number, step, report)
+        except PreconditionFailed as error:
+            raise CommandFailed(error.message, error.hint) from None
+
+
+def _cut(text: str) -> str:
+    return text.encode(errors="replace")[:MAX_MIRROR_TEXT].decode(errors="ignore")

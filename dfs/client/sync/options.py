@@ -1,0 +1,110 @@
+"""What a sync is asked to do, and which sides that names."""
+
+from __future__ import annotations
+
+import re
+
+from attrs import Factory, frozen
+
+from dfs.client.folders import under
+from dfs.client.sync.exclude import Excludes
+from dfs.runtime.errors import UsageError
+from dfs.runtime.paths import check_local
+
+SCHEME, S3 = "dfs:", "s3://"
+BUCKET = re.compile(r"[\w.-]+(/[^\ud800-\udfff]*)?", re.ASCII)
+
+AT_ONCE = 16
+FAR_AT_ONCE = 64
+"""Each small file waits for several round trips, so it takes many to fill a far link."""
+
+
+@frozen
+class TransferOptions:
+    """How files are compared and moved.
+
+    :ivar parallel: files in flight.  Between two clusters, ``small_files`` of those up to 256 KiB are.
+    :ivar replication: copies of the files that are stored.  None follows their folder.
+    :ivar least_copies: a stored file that has fewer is stored again.
+    :ivar checksum: compare the bytes even where all else agrees.
+    :ivar endpoint_url, profile: the S3 service.  The default is that of the AWS configuration.
+    :ivar patience: seconds without an answer after which a request to that service is repeated.
+    """
+
+    parallel: int | None = None
+    small_files: int = Factory(lambda self: self.parallel or FAR_AT_ONCE, takes_self=True)
+    replication: int | None = None
+    least_copies: int = 0
+    chunk_size: int | None = None
+    checksum: bool = False
+    endpoint_url: str | None = None
+    profile: str | None = None
+    ignore_etags: bool = False
+    patience: float = 30.0
+
+    @property
+    def at_once(self) -> int:
+        return self.parallel or AT_ONCE
+
+    def check_no_service(self, what: str) -> None:
+        """Raises UsageError if an S3 service is chosen."""
+        given = {"endpoint-url": self.endpoint_url, "profile": self.profile, "ignore-etags": self.ignore_etags}
+        if name := next(filter(given.get, given), ""):
+            raise UsageError(f"--{name} needs a {what} that begins with {S3}", "")
+
+
+@frozen
+class SyncOptions:
+    """
+    The options of a sync.  Each side is a local folder, ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.  The constructor
+    raises UsageError.
+
+    :ivar is_past: the client reads a former moment.  With ``is_partial``, some files of that moment may be gone.
+    """
+
+    source: str
+    target: str
+    delete: bool = False
+    dry_run: bool = False
+    exclude: tuple[str, ...] = ()
+    is_past: bool = False
+    is_partial: bool = False
+    transfer: TransferOptions = TransferOptions()
+
+    @property
+    def fetches(self) -> bool:
+        """Whether the cluster is the source."""
+        return self.source.startswith(SCHEME)
+
+    @property
+    def other(self) -> str:
+        """The side outside the cluster."""
+        return self.target if self.fetches else self.source
+
+    @property
+    def prefix(self) -> str:
+        """The name prefix of the cluster's side."""
+        return under((self.source if self.fetches else self.target).removeprefix(SCHEME).lstrip("/"))
+
+    def __attrs_post_init__(self) -> None:
+        for side in (self.source, self.target):
+            if not side.startswith((SCHEME, S3)):
+                check_local(side)
+        other, stored = self.other, self.source if self.fetches else self.target
+        if other.startswith(SCHEME):
+            raise UsageError("both folders are in the cluster", "`dfs cp --recursive` copies there")
+        if not other or not stored.startswith(SCHEME):
+            hint = "as in `dfs sync photos dfs:photos` or `dfs sync dfs:photos s3://backup/photos`"
+            raise UsageError(f"one side must be a folder of the cluster, written {SCHEME}FOLDER", hint)
+        if self.is_past and not self.fetches:
+            raise UsageError(f"--at works only when FROM begins with {SCHEME}", "`dfs undo` takes a stored folder back")
+        if self.is_partial and self.delete:
+            message = "with --partial, --delete could remove the last copy of a file that the history has lost"
+            raise UsageError(message, "leave --delete out, or choose a later time")
+        if any(part in ("", ".", "..") for part in self.prefix.split("/")[:-1]):
+            raise UsageError(f"{stored!r} has an empty part, . or ..", f"the top folder is {SCHEME}")
+        if not other.startswith(S3):
+            self.transfer.check_no_service("side")
+        elif not BUCKET.fullmatch(other.removeprefix(S3)) and (other != S3 or self.fetches):
+            raise UsageError(f"{other!r} does not name a bucket", f"write {S3}BUCKET/PREFIX, and --endpoint-url URL")
+        Excludes(self.exclude)

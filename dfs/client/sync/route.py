@@ -1,0 +1,118 @@
+"""What a run needs of its two sides."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from typing import Any
+
+from attrs import define, field, frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.concurrency import for_each, locked, pause
+from dfs.client.errors import ClusterFull, DFSError, Unavailable
+from dfs.client.many import Ended, OnFileDone
+from dfs.client.progress import Meter, Observer
+from dfs.client.remote_file import RemoteFile
+from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.options import TransferOptions
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Semaphore
+
+PIECE = 4 << 20
+"""Bytes that are read at a time.  A file up to this size is held in memory whole."""
+
+SMALLEST_PIECE = 64 << 10
+SMALL = 256 << 10
+
+
+@frozen
+class Route(ABC):
+    """Carries out changes in one direction between ``prefix`` in the cluster and another side."""
+
+    client: BaseClient
+    options: TransferOptions
+    runtime: Runtime
+    prefix: str
+
+    @abstractmethod
+    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
+        """Copy files.  ``told`` hears of each under its name in the cluster.  Raises Unavailable."""
+
+    @abstractmethod
+    async def remove(self, change: Change) -> bool:
+        """Delete a path from the target.  Returns whether it is gone.  Raises DFSError or OSError."""
+
+    async def remove_stored(self, change: Change) -> bool:
+        """Delete a file of the cluster, unless it was replaced since the comparison."""
+        assert change.entry.info is not None
+        await self.client.delete(self.prefix + change.path, if_version=change.entry.info.file_id)
+        return True
+
+
+@define
+class RateLimit:
+    """Bytes a second that all transfers of a run share.  Time that was not used is not saved up."""
+
+    reactor: Any
+    rate: int
+    _free_at: float = 0.0
+
+    @property
+    def piece(self) -> int:
+        """About a quarter of a second's worth, in whole checksummed pieces."""
+        return max(1, min(self.rate // 4, PIECE) // SMALLEST_PIECE) * SMALLEST_PIECE
+
+    async def take(self, count: int) -> None:
+        """Wait until the rate limit allows ``count`` more bytes."""
+        now = self.reactor.seconds()
+        turn = max(now, self._free_at)
+        self._free_at = turn + count / self.rate
+        await pause(self.reactor, turn - now)
+
+
+@frozen
+class FlatRoute(Route):
+    """A route whose other side has flat names as the cluster has: a bucket, or a second cluster."""
+
+    limit: RateLimit | None = field(default=None, kw_only=True)
+
+    @abstractmethod
+    async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
+        """Whether two entries of one size are copies of each other.  If in doubt they are not, and the attempt to copy
+        reports what is wrong.  Raises Unavailable."""
+
+    @abstractmethod
+    async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        """Copy one file, and return its size."""
+
+    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
+        reactor = self.runtime.reactor
+        meter, large = Meter(reactor.seconds, None, progress), Semaphore(self.options.at_once)
+
+        async def work(change: Change) -> None:
+            size, error, copy = 0, None, partial(self._copy, change, meter.advance)
+            try:
+                size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
+            except (Unavailable, ClusterFull):
+                raise
+            except DFSError as failure:
+                error = failure
+            told(Ended(self.prefix + change.path, "", size, False, error))
+
+        await for_each(reactor, changes, work, self._small_at_once())
+
+    def _small_at_once(self) -> int:
+        """How many files of up to SMALL bytes are in flight."""
+        return self.options.at_once
+
+    async def _read(self, file: RemoteFile, offset: int, length: int) -> bytes:
+        """A range of a stored file, within the rate limit."""
+        if self.limit is None:
+            return await file.read_range(offset, length)
+        pieces, end = [], min(offset + length, file.size)
+        for start in range(offset, end, self.limit.piece):
+            await self.limit.take(count := min(self.limit.piece, end - start))
+            pieces.append(await file.read_range(start, count))
+        return b"".join(pieces)

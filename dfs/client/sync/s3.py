@@ -1,0 +1,248 @@
+"""The routes between the cluster and a bucket of an S3 service."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+
+from attrs import Factory, frozen
+
+from dfs.client.concurrency import ByteSemaphore, gather
+from dfs.client.errors import DFSError, Unavailable
+from dfs.client.remote_file import RemoteFile
+from dfs.client.results import UploadResult
+from dfs.client.s3_metadata import properties_of
+from dfs.client.sync import objects
+from dfs.client.sync.bucket import Bucket, Download, Refused, Replaced, ServiceFailed
+from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.route import PIECE, FlatRoute
+from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
+from dfs.client.upload.sources import from_iterator
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import ANYTHING, Lock, Properties, Provenance
+
+PART = 16 << 20
+MAX_PART, MAX_PARTS = 5 << 30, 10_000  # the limits of S3
+PARTS_AT_ONCE = 4
+MEMORY = 256 << 20
+"""Bytes of files and parts that are held while they are sent.  A larger part is held alone."""
+
+ABANDONED = timedelta(days=1)
+"""A multipart upload of this age was left by a run that was killed."""
+
+
+def part_size(size: int) -> int:
+    """The size of the parts for a file.  Raises Refused if S3 cannot hold it."""
+    if size > MAX_PART * MAX_PARTS:
+        raise Refused("it is larger than the largest S3 object, 48.8 TiB")
+    return max(PART, -(-size // MAX_PARTS))
+
+
+@frozen
+class BucketRoute(FlatRoute):
+    """
+    The base of the routes between an S3 bucket and the cluster.
+
+    :ivar counts: how many objects were ``unverified``, and how many ``undated`` by older servers.
+    """
+
+    bucket: Bucket
+    counts: Counter[str] = Factory(Counter)
+
+    async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
+        info, listed = (one.info, other) if one.info else (other.info, one)
+        assert info is not None
+        if other.info and info.replication < self.options.least_copies:
+            return False
+        try:
+            if self.options.checksum:
+                return await self._has_same_content(path, info, listed)
+            if objects.is_copy_of_object(info, listed):
+                return True
+            headers = listed.headers or (await self.bucket.head(path, listed.version)).headers
+            return objects.is_copy_of_file(headers or {}, info)
+        except Unavailable:
+            raise
+        except DFSError:
+            return False
+
+    async def _has_same_content(self, path: str, info: FileInfo, listed: Entry) -> bool:
+        async with self.download(path, listed) as download, await self.client.open(info.name) as file:
+            properties = objects.to_properties(download.headers, download.tags, listed)
+            is_alike = objects.essence(properties) == objects.essence(properties_of(file.info))
+            return is_alike and await self.has_same_bytes(download, file)
+
+    async def has_same_bytes(self, download: Download, file: RemoteFile) -> bool:
+        if download.size != file.size:
+            return False
+        for _ in range(0, file.size, PIECE):
+            if await self.bucket.service.run(download.read, PIECE) != await file.read(PIECE):
+                return False
+        return True
+
+    def _begin(self, path: str, listed: Entry) -> Download:
+        """Start the download of an object.  Blocks."""
+        return Download(self.bucket, path, not self.options.ignore_etags, listed.version)
+
+    @asynccontextmanager
+    async def download(self, path: str, listed: Entry) -> AsyncIterator[Download]:
+        download = await self.bucket.service.run(self._begin, path, listed)
+        try:
+            yield download
+        finally:
+            await self.bucket.service.run(download.close)
+
+
+@frozen
+class Arrival:
+    """How an object is to be stored.  ``replaces`` is the file that must have its name until then."""
+
+    properties: Properties
+    provenance: Provenance | None = None
+    lock: Lock | None = None
+    replaces: int = ANYTHING
+
+
+@frozen
+class FromBucket(BucketRoute):
+    """Copies objects into the cluster.  A file gets its name only after its bytes matched the ETag.
+
+    :ivar keeps_times: the files get the Last-Modified of their objects, which needs an admin.
+    """
+
+    keeps_times: bool = False
+
+    async def remove(self, change: Change) -> bool:
+        return await self.remove_stored(change)
+
+    async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        listed = change.entry
+
+        def arrival(provenance: Provenance | None, download: Download) -> Arrival:
+            return Arrival(objects.to_properties(download.headers, download.tags, listed), provenance)
+
+        if self.keeps_times and not self.counts["undated"]:
+            try:
+                dated = partial(arrival, Provenance(max(1, listed.modified_ns // 10**6)))
+                return (await self.store(change.path, listed, advance, dated)).size
+            except UnknownRequest:  # the servers are older
+                self.counts["undated"] += 1
+        return (await self.store(change.path, listed, advance, partial(arrival, None))).size
+
+    async def store(
+        self, path: str, listed: Entry, advance: Callable[[int], None], arrival: Callable[[Download], Arrival]
+    ) -> UploadResult:
+        """Copy one object."""
+        run = self.bucket.service.run
+        if listed.size <= PIECE:
+            download, content = await run(self._fetch, path, listed)
+            result = await self._upload(path, listed, download, content, arrival(download))
+            advance(download.size)
+            return result
+
+        async def pieces() -> AsyncIterator[bytes]:
+            while download.done < download.size:
+                piece = await run(download.read, PIECE)
+                advance(len(piece))
+                yield piece
+
+        async with self.download(path, listed) as download:
+            return await self._upload(path, listed, download, pieces(), arrival(download))
+
+    def _fetch(self, path: str, listed: Entry) -> tuple[Download, bytes]:
+        """A small object, by one call on a thread.  Blocks."""
+        download = self._begin(path, listed)
+        try:
+            if download.size > PIECE:
+                raise Replaced("it was replaced during the run", "run the same command again")
+            return download, download.read(PIECE)
+        finally:
+            download.close()
+
+    async def _upload(
+        self, path: str, listed: Entry, download: Download, content: bytes | AsyncIterator[bytes], arrival: Arrival
+    ) -> UploadResult:
+        identity = "" if self.bucket.prefix else await self.bucket.service.identity(self.bucket.name)
+
+        def final() -> Properties:
+            return objects.with_receipt(arrival.properties, listed, download.etag, identity)
+
+        chosen, source = self.options.chunk_size, None
+        if download.size >= LARGE_FILE and not isinstance(content, bytes):
+            source = from_iterator(content, chosen or LARGE_CHUNK_SIZE)  # a coded folder makes them larger still
+        result = await self.client.upload(
+            source or content, self.prefix + path, if_version=arrival.replaces, properties=final,
+            replication=self.options.replication, chunk_size=chosen, lock=arrival.lock, provenance=arrival.provenance,
+        )  # fmt: skip
+        self.counts["unverified"] += not download.is_verified
+        return result
+
+
+@frozen
+class ToBucket(BucketRoute):
+    """Copies files to a bucket.  The service checks the MD5 of each object or part before it accepts it."""
+
+    _memory: ByteSemaphore = Factory(partial(ByteSemaphore, MEMORY))
+
+    async def remove(self, change: Change) -> bool:
+        await self.bucket.service.call("delete_object", **self.bucket.at(change.path))
+        return True
+
+    async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        async with await self.client.open(self.prefix + change.path) as file:
+            headers = objects.to_headers(file.info)
+            if file.size <= PART:
+                await self._send("put_object", change.path, file, 0, file.size, advance, Headers=headers)
+            else:
+                await self._send_parts(change.path, file, headers, advance)
+            return file.size
+
+    async def _send(
+        self, operation: str, path: str, file: RemoteFile, offset: int, length: int, advance: Callable[[int], None],
+        **parameters: object,
+    ) -> str:  # fmt: skip
+        await self._memory.acquire(length)
+        try:
+            body = await self._read(file, offset, length)
+            etag = await self.bucket.send(operation, path, body, **parameters)
+        finally:
+            self._memory.release(length)
+        advance(len(body))
+        return etag
+
+    async def _send_parts(
+        self, path: str, file: RemoteFile, headers: dict[str, str], advance: Callable[[int], None]
+    ) -> None:
+        call, at, length = self.bucket.service.call, self.bucket.at(path), part_size(file.size)
+        await self._abort_abandoned(path)
+        upload = (await call("create_multipart_upload", **at, Headers=headers))["UploadId"]
+        offsets, etags = enumerate(range(0, file.size, length), 1), dict[int, str]()
+
+        async def work() -> None:
+            for number, offset in offsets:
+                etags[number] = await self._send(
+                    "upload_part", path, file, offset, length, advance, UploadId=upload, PartNumber=number
+                )
+
+        try:
+            await gather(self.runtime.reactor, (work() for _ in range(PARTS_AT_ONCE)))
+            parts = [{"PartNumber": number, "ETag": etag} for number, etag in sorted(etags.items())]
+            await call("complete_multipart_upload", **at, UploadId=upload, MultipartUpload={"Parts": parts})
+        except Exception:
+            with suppress(DFSError):  # the first error is the one to report, and a later run aborts the upload
+                await call("abort_multipart_upload", **at, UploadId=upload)
+            raise
+
+    async def _abort_abandoned(self, path: str) -> None:
+        """Parts cost money until their upload is aborted.  A younger upload may belong to a run that is still going."""
+        call, at = self.bucket.service.call, self.bucket.at(path)
+        before = datetime.fromtimestamp(self.runtime.wall_time(), UTC) - ABANDONED
+        with suppress(Refused, PermissionError, ServiceFailed, FileNotFoundError):  # the copy does not depend on this
+            found = await call("list_multipart_uploads", Bucket=at["Bucket"], Prefix=at["Key"])
+            for upload in found.get("Uploads", ()):
+                if upload["Key"] == at["Key"] and upload["Initiated"] < before:
+                    await call("abort_multipart_upload", **at, UploadId=upload["UploadId"])

@@ -1,0 +1,231 @@
+"""Where a sync begins: it opens the two sides, and refuses those that look like a mistake."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import DFSError, FileExists, FileNotFound, LocalFileError, PermissionDenied, Unavailable
+from dfs.client.folders import under
+from dfs.client.health.words import count
+from dfs.client.names import check_name
+from dfs.client.sync.compare import Comparison, FlatComparison, TreeComparison, always, stored_listing
+from dfs.client.sync.disk import FromDisk, ToDisk
+from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.objects import came_from
+from dfs.client.sync.observer import SyncObserver
+from dfs.client.sync.options import S3, SCHEME, SyncOptions, TransferOptions
+from dfs.client.sync.run import Sync
+from dfs.client.walk import local_kind, mounts_of
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import Right
+from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.errors import CommandFailed, UsageError
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.threads import PoolThreads
+
+if TYPE_CHECKING:
+    from dfs.client.sync.bucket import Service
+    from dfs.client.sync.s3 import BucketRoute
+
+
+async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, observer: SyncObserver) -> str:
+    """
+    Run a sync.  Returns the address of the S3 service, or "".  What fails for single names is only told to the
+    observer.
+
+    Raises DFSError, CommandFailed, UsageError.
+    """
+    if prefix := options.prefix:
+        check_name(prefix)
+    if prefix and not await client.folders.exists(prefix):
+        with suppress(FileNotFound, PermissionDenied):
+            await client.stat(prefix[:-1])
+            raise CommandFailed(f"{prefix[:-1]!r} is a file in the cluster", "name a folder")
+        if options.fetches:
+            raise FileNotFound(f"there is no file below {prefix!r}", "`dfs ls` shows what is there")
+    sides = _Sides(client, options, runtime, observer, Excludes(options.exclude))
+    if options.other.startswith(S3):
+        return await sides.with_service()
+    await sides.with_disk()
+    return ""
+
+
+async def is_admin(client: BaseClient) -> bool:
+    with suppress(UnknownRequest):  # such servers have no users
+        return (await client.users.whoami()).user.admin
+    return False
+
+
+@asynccontextmanager
+async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncIterator[Service]:
+    """The S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
+    try:
+        from dfs.client.sync.bucket import Service
+    except ModuleNotFoundError as error:
+        hint = "install dfs with its extra [s3], or run `pip install 'boto3>=1.36'` where dfs is installed"
+        raise CommandFailed(f"S3 needs the Python package boto3: {error}", hint) from error
+    size = 2 * options.at_once
+    threads = PoolThreads(runtime.reactor, size)
+    try:
+        yield await threads.run(Service, threads, options.endpoint_url, options.profile, options.patience, size)
+    finally:
+        threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service
+
+
+@frozen
+class _Sides:
+    client: BaseClient
+    options: SyncOptions
+    runtime: Runtime
+    observer: SyncObserver
+    excludes: Excludes
+
+    async def _check_source(self, comparison: Comparison, top: str = "") -> None:
+        """An empty source is more often a mistake than an order to delete everything.  Raises DFSError."""
+        options = self.options
+        if options.delete and await comparison.would_empty():
+            target = under(options.target) + top if top and options.target != SCHEME else options.target + top
+            raise DFSError(
+                f"nothing was found in {options.source}{top}, so --delete would remove everything in {target}",
+                "check the name; if you mean it, remove the files with `rm` or `dfs rm`",
+            )
+
+    async def _visibility(self) -> Callable[[str], bool]:
+        """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
+        if self.options.fetches and self.options.delete:
+            with suppress(UnknownRequest):  # such servers have no users
+                user, prefix = (await self.client.users.whoami()).user, self.options.prefix
+                return lambda path: user.may(Right.LIST, prefix + path)
+        return always
+
+    async def with_disk(self) -> None:
+        options, transfer, threads = self.options, self.options.transfer, self.runtime.threads
+        given, fetches = options.other, options.fetches
+        folder = await threads.run(os.path.realpath, given)
+        kind = await threads.run(local_kind, folder)
+        if kind == "file" or not (kind or fetches):
+            hint = "check the path; `dfs put` and `dfs get` take single files"
+            raise LocalFileError(f"{given} is not a folder", hint)
+        mounts = await threads.run(mounts_of, (await self.client.status()).cluster_id)
+        _check_apart(given, folder, options.prefix, mounts)
+        below = frozenset(mounts) - {folder}
+        route = (ToDisk if fetches else FromDisk)(self.client, transfer, self.runtime, options.prefix, folder, below)
+        source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
+        comparison = TreeComparison(
+            source, target, fetches, options.delete, transfer.checksum, self.excludes, transfer.least_copies,
+            await self._visibility(), route.exists if fetches else None,
+            route.has_same_bytes if options.dry_run else None,
+        )  # fmt: skip
+        await self._check_source(comparison)
+        if not kind and not options.dry_run:
+            try:
+                await threads.run(os.makedirs, folder)
+            except OSError as error:
+                message = f"cannot make the folder {given}: {error.strerror}"
+                raise LocalFileError(message, "choose another one") from error
+        await Sync(route, comparison, self.observer, options.dry_run).run(is_new=not kind)
+
+    async def with_service(self) -> str:
+        """Sync one bucket, or all; returns the address of the service."""
+        options = self.options
+        async with open_service(options.transfer, self.runtime) as service:
+            from dfs.client.sync.bucket import Bucket
+            from dfs.client.sync.s3 import FromBucket, ToBucket
+
+            shared = self.client, options.transfer, self.runtime
+            kind: Callable[[str, Bucket], BucketRoute] = partial(ToBucket, *shared)
+            if not options.fetches:
+                kind = partial(FromBucket, *shared, keeps_times=await is_admin(self.client))
+            name, _, key = options.other.removeprefix(S3).partition("/")
+            if await service.host_id(name) == (await self.client.status()).cluster_id.hex()[:16]:
+                self._check_same_cluster(service.url, name and f"{name}/{under(key)}")
+            if name:
+                await self._with_bucket(kind(options.prefix, Bucket(service, name, under(key))))
+            elif not (buckets := await service.buckets()):
+                raise CommandFailed(f"these keys see no bucket at {service.url}", "check the endpoint and the keys", 3)
+            for each in () if name else buckets:
+                if not self.excludes.match(top := f"{each}/"):
+                    await self._move_bucket(kind(options.prefix + top, Bucket(service, each, "")), top)
+            return service.url
+
+    def _check_same_cluster(self, url: str, prefix: str) -> None:
+        """The AWS variables often still point at the cluster's own gateway.  Raises UsageError if the sides overlap."""
+        message = f"{url} is a gateway of this same cluster"
+        hint = "choose the other service with --endpoint-url and --profile"
+        if prefix.startswith(self.options.prefix) or self.options.prefix.startswith(prefix):
+            raise UsageError(message, hint)
+        self.observer.warn(message, hint)
+
+    async def _with_bucket(self, route: BucketRoute, top: str = "") -> None:
+        options, bucket = self.options, route.bucket
+        if not options.fetches and bucket.prefix and not await anext(bucket.entries(), None):
+            raise FileNotFound(f"there is no object below {S3}{bucket.name}/{bucket.prefix}", "check the prefix")
+        stored = partial(stored_listing, self.client, route.prefix)
+        source, target = (stored, bucket.entries) if options.fetches else (bucket.entries, stored)
+        comparison = FlatComparison(
+            source, target, route.is_same, options.delete, self.excludes, top, self.runtime.reactor,
+            options.transfer.at_once, await self._visibility(),
+        )  # fmt: skip
+        if not (options.delete and await self._was_emptied(route, top)):
+            await self._check_source(comparison, top)
+        await (run := Sync(route, comparison, self.observer, options.dry_run, top)).run()
+        if not options.fetches:
+            await self._make_bucket(route, bool(top) or run.has_work)
+        if unverified := route.counts["unverified"]:
+            message = f"only the length of {count(unverified, 'object')} of {bucket.name} was checked, not an MD5"
+            self.observer.warn(message, "--checksum reads both sides again and compares them")
+
+    async def _was_emptied(self, route: BucketRoute, top: str) -> bool:
+        """Whether the source is the very bucket that the folder was copied from, and has lost its last object.
+
+        A bucket at a wrong address has another identity than the receipts of the files.  So has one that was made
+        anew, as by a service that has lost its disk.  And if the sides were swapped, the files have no receipts."""
+        bucket = route.bucket
+        if self.options.fetches or bucket.prefix or not f"/{route.prefix}".endswith(f"/{bucket.name}/"):
+            return False
+        if await anext(bucket.entries(), None):
+            return False
+        identity = await bucket.service.identity(bucket.name)
+        async for info in self.client.list(route.prefix):
+            if (path := info.name.removeprefix(route.prefix)) and not self.excludes.cover(top + path):
+                if not came_from(info, identity):
+                    return False
+        return True
+
+    async def _make_bucket(self, route: BucketRoute, tells: bool) -> None:
+        """A copy gets a marker, so that it stays while it is empty.  The settings that it does not get are named."""
+        from dfs.client.sync.bucket_settings import settings_of
+
+        is_whole = not route.bucket.prefix
+        if route.prefix and (is_whole or route.prefix == top_folder(route.prefix)) and not self.options.dry_run:
+            with suppress(FileExists):
+                await self.client.folders.make(route.prefix)
+                tells = True
+        if is_whole and tells and (settings := [title async for title in settings_of(route.bucket)]):
+            self.observer.warn(f"{S3}{route.bucket.name} has settings that are not copied: {', '.join(settings)}")
+
+    async def _move_bucket(self, route: BucketRoute, top: str) -> None:
+        """Sync one bucket of a whole service.  If it fails, the others are still copied."""
+        try:
+            await self._with_bucket(route, top)
+        except Unavailable:
+            raise
+        except DFSError as error:
+            self.observer.failed(S3 + route.bucket.name, error)
+
+
+def _check_apart(given: str, folder: str, prefix: str, mounts: dict[str, str | None]) -> None:
+    """A folder within a mount is a folder of the cluster too.  Raises UsageError if it overlaps ``prefix``."""
+    for mount, shown in mounts.items():
+        if shown is not None and under(folder).startswith(under(mount)):
+            same = shown + under(folder).removeprefix(under(mount))
+            if same.startswith(prefix) or prefix.startswith(same):
+                message = f"{given} is {SCHEME}{same} through a mount, so one of the two folders contains the other"
+                raise UsageError(message, "choose folders that lie side by side")
