@@ -4,6 +4,7 @@
     python tools/failures.py             how many tests each line has; 1 where a test names a line that is not there
 
 A test names its lines (``S07``, ``R13 to R18``) in its docstring, a text script of the Raft core in its first lines.
+A scenario of the simulator has one line, and the docstring of its script may name more.
 """
 
 from __future__ import annotations
@@ -14,6 +15,10 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
+
+from dfs.simulation.scenarios import ALL
+from dfs.simulation.scenarios.test import test_scenarios
+from dfs.simulation.scenarios.test.case import name_of_test
 
 ROOT = Path(__file__).resolve().parent.parent
 CITATION = re.compile(r"\b([SR])(\d{2})(?: to \1(\d{2}))?\b")
@@ -38,6 +43,9 @@ def tests_of_tree() -> Iterator[tuple[str, str]]:
             for test in case.body:
                 if isinstance(test, ast.FunctionDef | ast.AsyncFunctionDef) and test.name.startswith("test_"):
                     yield f"{module}.{case.name}.{test.name}", ast.get_docstring(test) or ""
+    for each in ALL:
+        script = getattr(each.script, "func", each.script)  # of a partial
+        yield f"{test_scenarios.__name__}.{each.line}.{name_of_test(each)}", f"{each.line} {script.__doc__}"
     for path in sorted(ROOT.glob("dfs/**/test/scripts/**/*.txt")):
         head = re.match(r"(#.*\n)*", path.read_text(encoding="utf-8"))
         yield str(path.relative_to(ROOT)), head[0] if head else ""

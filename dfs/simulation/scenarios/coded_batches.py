@@ -159,7 +159,7 @@ async def read_together(env: Environment) -> None:
 
 
 async def one_name_twice(env: Environment) -> None:
-    """Two files are granted one name; the second is refused, and its shards go."""
+    """Two files are granted one name; the second is refused, and its shards go (S46)."""
     _, client = await warmed(env)
     contents = [env.content(MEDIUM), env.content(MEDIUM)]
     ends = await gatherResults([Deferred.fromCoroutine(outcome(client.upload(each, "d/x"))) for each in contents])
@@ -185,8 +185,8 @@ async def policy_changes(env: Environment) -> None:
 
 
 async def lost_answer(env: Environment) -> None:
-    """The file is committed, and the leader's answer never comes.  The upload succeeds and takes effect once, although
-    the file is deleted before the writer asks the next leader."""
+    """The file is committed, and the leader's answer never comes. The upload succeeds and takes effect once, although
+    the file is deleted before the writer asks the next leader (S26)."""
     _, client = await warmed(env)
     other, leader = await env.cluster.client().enter(), await env.leader()
     end = ending(Deferred.fromCoroutine(client.upload(env.content(MEDIUM), "d/brief")))
@@ -222,7 +222,8 @@ async def killed(victim: str, env: Environment) -> None:
 
 
 async def interrupted(env: Environment) -> None:
-    """Writer and leader die between shards and commit.  The shards raise no alarm, and go when the range is closed."""
+    """Writer and leader die between shards and commit. The shards raise no alarm, and go when the range is closed
+    (S15)."""
     _, client = await warmed(env)
     ending(env.client.run(client.upload(env.content(MEDIUM), "d/never")))
     await until_held(env, 12)

@@ -261,8 +261,8 @@ async def healing_fills(env: Environment) -> None:
 
 
 async def foreign_program(env: Environment) -> None:
-    """Another program writes until each disk is full to its last byte.  The members give back their ballast only after
-    that, and take it again when there is room."""
+    """Another program writes until each disk is full to its last byte. The members give back their ballast only after
+    that, and take it again when there is room (R32)."""
     for name in "abc":
         await env.put(name)
     await leave_room(env, 12 * MIB)
@@ -302,7 +302,7 @@ def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
 
 
 async def slow_runaway(env: Environment) -> None:
-    """Another program takes the last free bytes only after many changes.  These have left some reserve."""
+    """Another program takes the last free bytes only after many changes. These have left some reserve (R32)."""
     await env.put("a")
     await leave(env, MARKS.log + 2 * MIB)
     await env.sleep(7.0)
@@ -323,7 +323,7 @@ async def slow_runaway(env: Environment) -> None:
 
 
 async def runaway_beside_a_dead_member(env: Environment) -> None:
-    """The majority needs the one member whose disk is full, so its reserve is kept for elections."""
+    """The majority needs the one member whose disk is full, so its reserve is kept for elections (R32)."""
     await env.put("a")
     await env.sleep(2.0)
     dead, full = await env.followers()
@@ -338,8 +338,8 @@ async def runaway_beside_a_dead_member(env: Environment) -> None:
 
 
 async def runaway_program(env: Environment) -> None:
-    """Another program takes every free byte of each disk, again and again.  Deleting works while the reserve lasts.
-    Reading works after that too, because the leader takes no more changes."""
+    """Another program takes every free byte of each disk, again and again. Deleting works while the reserve lasts.
+    Reading works after that too, because the leader takes no more changes (R32)."""
     for name in "abcd":
         await env.put(name)
     await env.sleep(2.0)

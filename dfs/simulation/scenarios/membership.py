@@ -83,7 +83,8 @@ def voters(found: Members) -> list[str]:
 
 
 async def grow_and_shrink(env: Environment) -> None:
-    """From one member to three and five, and back by removing the leader each time, while files are uploaded."""
+    """From one member to three and five, and back by removing the leader each time, while files are uploaded (R51, R53,
+    R54, R55)."""
     writers = Writers(env)
     for number in (2, 3, 4, 5):
         await grow(env, f"meta-{number}")
@@ -99,7 +100,7 @@ async def grow_and_shrink(env: Environment) -> None:
 
 async def all_founders_go(env: Environment) -> None:
     """One by one every founder is replaced, while files are uploaded: clients and chunk servers that knew the founders
-    alone go on, and everything is there."""
+    alone go on, and everything is there (R54, R55)."""
     writers = Writers(env)
     for number in (1, 2, 3):
         await grow(env, f"meta-{number + 3}")
@@ -121,8 +122,9 @@ async def flags_name_a_follower(env: Environment) -> None:
 
 
 async def dead_member_is_replaced(env: Environment) -> None:
-    """A member's machine is lost with its disk.  A wiped folder under its name is not listened to and does not vote;
-    the member is removed, its name is used up, another one takes its place by a snapshot, and one more may fail."""
+    """A member's machine is lost with its disk. A wiped folder under its name is not listened to and does not vote; the
+    member is removed, its name is used up, another one takes its place by a snapshot, and one more may fail (R35, R54,
+    R56)."""
     await env.sleep(3.0)  # the members' folders are pinned
     for number in range(8):
         await env.put(f"f{number}", 1000)
@@ -149,7 +151,7 @@ async def dead_member_is_replaced(env: Environment) -> None:
 
 async def tables_are_lost(env: Environment) -> None:
     """A member loses its tables, not its log, after the log was compacted: it starts, votes and stores meanwhile, and
-    gets its tables back by a snapshot from the leader."""
+    gets its tables back by a snapshot from the leader (R39)."""
     for number in range(8):
         await env.put(f"f{number}", 1000)
         await env.sleep(0.5)
@@ -214,7 +216,7 @@ async def removed_behind_its_back(env: Environment) -> None:
 
 async def quorum_is_kept(env: Environment) -> None:
     """With one of three dead no live member can be removed, and one that was let in and never came can; an operator's
-    repeated command changes nothing."""
+    repeated command changes nothing (R54)."""
     (dead, alive) = await env.followers()
     dead.kill()
     await env.sleep(3.0)
@@ -231,7 +233,7 @@ async def quorum_is_kept(env: Environment) -> None:
 
 async def planned_restart(env: Environment) -> None:
     """Leaders are stopped by SIGTERM, one after the other, under writes: leadership is handed over, and no write waits
-    for an election time-out."""
+    for an election time-out (R58)."""
     settings = env.cluster.settings
     writers = Writers(env, 0.05)
     await env.sleep(1.0)
@@ -249,7 +251,7 @@ async def planned_restart(env: Environment) -> None:
 
 async def reads_of_any_member(env: Environment) -> None:
     """A reader asks any member, while files come, leaders are killed and members are cut off: every list has all that
-    was acknowledged before it was asked for, and nothing that it had is missing later."""
+    was acknowledged before it was asked for, and nothing that it had is missing later (R47, R49)."""
     reader = env.cluster.client(any_member=True)
     writers = Writers(env)
     answered: set[str] = set()

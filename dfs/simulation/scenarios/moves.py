@@ -67,7 +67,7 @@ async def fill(env: Environment, count: int = 6) -> None:
 
 async def surplus_is_trimmed(env: Environment) -> None:
     """A dead node's chunks were copied when it comes back: the surplus is trimmed, into quarantine, and every chunk
-    keeps as many whole replicas as wanted at any time."""
+    keeps as many whole replicas as wanted at any time (S16)."""
     await fill(env)
     env.cluster.chunks["chunk-1"].crash()
     await env.until(lambda: whole_without(env, "chunk-1"), 60.0, "three replicas without chunk-1")

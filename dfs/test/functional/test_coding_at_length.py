@@ -1,4 +1,4 @@
-"""Erasure coding in the simulator and on real processes, where it takes too long for `make test`."""
+"""Erasure coding on real processes, where it takes too long for `make test`."""
 
 import os
 import random
@@ -7,8 +7,6 @@ import subprocess
 from pathlib import Path
 
 from dfs.mount import fusermount
-from dfs.simulation.scenarios.machines import GUIDE
-from dfs.simulation.scenarios.test.case import ScenarioCase
 from dfs.test.functional.served import ServeCase
 
 MIB = 1 << 20
@@ -22,29 +20,6 @@ else:
     with open(path, "rb") as source, files.open("media/open", "wb") as target:
         shutil.copyfileobj(source, target)
 """
-
-
-class LongScenarios(ScenarioCase):
-    def test_three_by_four(self):
-        """Three machines of four disks heal a disk, serve with a machine off, and fill a new disk (S62)."""
-        self.play("S62", "three machines of four disks")
-
-    def test_guide(self):
-        """`dfs whatif` agrees with each row of the guide's table (S60)."""
-        for machines, disks in GUIDE:
-            self.play("S60", f"the guide's row {machines} x {disks}")
-
-    def test_leader_dies(self):
-        """The leader dies at each step of coding, repair and a change of scheme (S67)."""
-        self.play("S67", "the leader dies at each step")
-
-    def test_coder_dies(self):
-        """The coding server dies at each step (S67)."""
-        self.play("S67", "the coder dies at each step")
-
-    def test_everything_dies(self):
-        """All processes die at each step (S67)."""
-        self.play("S67", "everything dies at each step")
 
 
 class RealTests(ServeCase):

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import re
+
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.simulation.scenarios import SCENARIOS
-from dfs.simulation.scenarios.scenario import run_scenario
+from dfs.simulation.scenarios.scenario import Scenario, run_scenario
 
 SEED = 1
+
+
+def name_of_test(scenario: Scenario) -> str:
+    return "test_" + re.sub(r"\W+", "_", scenario.name.replace("'", "")).strip("_").lower()
 
 
 class ScenarioCase(SynchronousTestCase):

@@ -9,34 +9,6 @@ from dfs.simulation.scenarios.test.case import ScenarioCase
 
 
 class CodedUploadScenarios(ScenarioCase):
-    def test_every_source(self):
-        """Paths, streams, parts and appends are coded when they are acknowledged, unless copies are asked for (S68)."""
-        self.play("S68", "every source is coded by its writer")
-
-    def test_server_hangs(self):
-        """The writer falls back to copies, and its abandoned shards are removed (S68)."""
-        self.play("S68", "the server of a shard hangs")
-
-    def test_writer_killed(self):
-        """An upload is resumed after its writer died at any step (S68)."""
-        self.play("S68", "the writer of shards is killed")
-
-    def test_server_killed(self):
-        """An upload goes on when a chunk server dies at any step (S68)."""
-        self.play("S68", "the server of a shard is killed")
-
-    def test_leader_killed(self):
-        """An upload goes on when the leader dies at any step (S68)."""
-        self.play("S68", "the leader is killed under shards")
-
-    def test_everything_killed(self):
-        """An upload is resumed after its writer and all servers died at any step (S68)."""
-        self.play("S68", "everything is killed under shards")
-
-    def test_rebuild(self):
-        """Files come back from a writer's shards on encrypted disks, with their properties (S68)."""
-        self.play("S68", "a rebuild from a writer's shards")
-
     def test_writer_with_bad_memory(self):
         """Parity that was made wrongly fails the writer's proof, and the chunk is written as copies (S68)."""
         parity, spoilt = erasure.parity, []

@@ -27,10 +27,6 @@ class FastHashScenarios(ScenarioCase):
         self.patch(module, name, watched)
         return results
 
-    def test_schemes(self):
-        """Writers and conversions record them, and those of a former scheme are not told (S60)."""
-        self.play("S60", "fast hashes follow the scheme")
-
     def test_no_sha256(self):
         """A reader of sound shards computes no SHA-256 (S60)."""
         states = self.watch(digests, "sha256")

@@ -11,11 +11,6 @@ from dfs.simulation.scenarios.test.case import ScenarioCase
 class FileScenarios(ScenarioCase):
     """DFS_SEGMENTS=off, and on its way from one to the other."""
 
-    def test_packing_on_and_off(self) -> None:
-        """Chunk servers begin to pack one after the other and leave off again: what is there is read, copied between
-        both layouts, and deleted (S39)."""
-        self.play("S39", "packing on and off")
-
     def test_durable_when_acknowledged(self) -> None:
         """The room loses power at each acknowledgement: files are there on as many disks as the quorum (S05)."""
         self.play("S05", "power cut at each acknowledgement", segments=False)

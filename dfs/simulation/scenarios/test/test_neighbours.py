@@ -13,10 +13,6 @@ from dfs.simulation.scenarios.test.test_coded_batches import PLAIN
 
 
 class NeighbourScenarios(ScenarioCase):
-    def test_every_length(self):
-        """Copies and shards take the short ways, and are durable when they are acknowledged (S83)."""
-        self.play("S83", "files of every length take the short ways")
-
     def test_disk_key(self):
         """The same on encrypted disks (S83)."""
         self.play("S83", "files of every length take the short ways", encrypted=True)
@@ -24,39 +20,6 @@ class NeighbourScenarios(ScenarioCase):
     def test_own_files(self):
         """The same without segments (S83)."""
         self.play("S83", "files of every length take the short ways", segments=False)
-
-    def test_other_machine(self):
-        """Paths and shared memory are only for clients on the leader's machine (S83)."""
-        self.play("S83", "a client on another machine")
-
-    def test_without_the_key(self):
-        """A client without the disk key reads over sockets (S83)."""
-        self.play("S83", "a client without the disk key")
-
-    def test_memory_unreadable(self):
-        """A batch that is not stored from shared memory goes over sockets (S83)."""
-        self.play("S83", "shared memory cannot be read")
-
-    def test_late_server(self):
-        """Memory that is used again never reaches a disk under an earlier id (S83)."""
-        self.play("S83", "a server reads shared memory late")
-
-    def test_disk_hangs(self):
-        """Uploads do not queue behind those that wait for a hanging disk (S83)."""
-        self.play("S83", "a disk hangs under many uploads")
-
-    def test_copy_hangs(self):
-        """Another copy soon stands in for one on a hanging disk (S83)."""
-        self.play("S83", "a disk hangs under the read of a copy")
-
-    def test_damaged(self):
-        """Bytes from a file are compared with their committed hash (S83)."""
-        self.play("S83", "a reader opens a damaged shard")
-        self.play("S83", "a reader opens a damaged copy")
-
-    def test_unreadable(self):
-        """A disk that fails is left to its server (S83)."""
-        self.play("S83", "a reader cannot read a file")
 
     def test_faults_of_batches(self):
         """What a batch of shards survives over sockets, it survives in shared memory (S68)."""
