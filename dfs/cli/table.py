@@ -101,7 +101,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("meta", "commands.meta:META", "Add, remove or replace metadata servers; back them up."),
         Row("key", "cluster.key:KEY", "Change the cluster key while the cluster runs."),
         Row("store", "commands.store:STORE", "Inspect or convert the data folder of a stopped server."),
-        Row("rebuild", "commands.rebuild:REBUILD", "Recover the files after all metadata servers were lost."),
+        Row("rebuild", "commands.rebuild:REBUILD", "Find the files in their chunks again. `dfs serve` has --recover."),
         Row("sim", "commands.sim:SIM", "Run a simulated cluster through random faults."),
     ),
 }

@@ -77,7 +77,8 @@ def check_unused(keys: DiskKeys, servers: Sequence[ChunkServerInfo]) -> None:
         raise CommandFailed(f"a former key is still in use on {', '.join(behind)}", f"restart them with {keys.path}")
     if unknown := [each.name for each in servers if each.disk is None]:
         raise CommandFailed(
-            f"it is not known which key {', '.join(unknown)} use", "start them, or remove them with `dfs node remove`"
+            f"it is not known which key {', '.join(unknown)} use",
+            "start them, or remove them with `dfs retire` or `dfs node remove`",
         )
     if not any(each.disk is not None and each.disk.key == keys.current for each in servers):
         raise CommandFailed(f"no server of this cluster uses {keys.path}", "check the file's name, and --meta")

@@ -80,7 +80,7 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
         alarms = {(each.kind, each.subject): each.sentence for each in (await client.status()).typed_alarms}
         stuck = alarms.get((ProblemKind.DRAIN, info.name), "")
         if stuck and not told and not options.json:
-            print(stuck, flush=True)
+            print(f"{stuck}; `dfs status` says what to do", flush=True)
         told = stuck
         if info.state not in (NodeState.DRAINING, NodeState.DEAD):
             if options.json:

@@ -15,10 +15,10 @@ from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.monitor import gather_facts
-from dfs.client.admin.status import START_SERVE, disk_state, look
+from dfs.client.admin.status import disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem
-from dfs.client.health.advice import WAIT
+from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, WAIT
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, rounded
@@ -32,10 +32,6 @@ from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
-DAMAGED_TABLES = (
-    "the tables of the metadata on this disk are damaged. A running `dfs serve` replaces them by itself if that loses "
-    "no change. Otherwise its log says why not, and it waits for `dfs serve --recover`"
-)
 HOLDERS = ("files", "trash", "versions", "snapshots", "uploads", "other")
 CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.FAILED: "FAILED"}
 

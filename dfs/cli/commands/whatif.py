@@ -23,7 +23,7 @@ from dfs.client.api import Client
 from dfs.client.health import Health
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.client.health.room import uploads_with
-from dfs.client.health.survival import metadata_after
+from dfs.client.health.survival import is_pair, metadata_after, metadata_fate
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
@@ -34,11 +34,6 @@ from dfs.runtime.units import format_duration, format_size
 
 PAIRS_SHOWN = 20
 UPLOADS = {"whole": "get all copies", "degraded": "get fewer copies than asked for", "refused": "are refused"}
-METADATA = {
-    "serves": "the cluster goes on",
-    "stops": "THE CLUSTER STOPS until it is recovered from a survivor (doc/recovery.md)",
-    "lost": "USERS, KEYS AND SETTINGS ARE LOST; `dfs rebuild` finds the files again (doc/recovery.md)",
-}
 PLACES = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 """Where a copy counts for the future."""
 
@@ -75,8 +70,9 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
         "disks": bad_disks(servers),
     }
     if not options.drain:
-        document["metadata"] = metadata_loss(options, layout)
-        if document["metadata"]["outcome"] != "serves":
+        metadata = document["metadata"] = metadata_loss(options, layout)
+        metadata["effect"] = metadata_fate(layout, metadata["lost"], len(sound), fold.backups, fold.backups_left)
+        if metadata["outcome"] == "lost" or (metadata["outcome"] == "stops" and not is_pair(layout)):
             document["uploads"] = "refused"
     if options.json:
         print_json(document)
@@ -175,7 +171,7 @@ def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
         lines.append(f"  time            {format_duration(document['seconds'])} at {document['rate_is']}")
     if metadata := document.get("metadata"):
         left = f"{metadata['left']} of {count(metadata['members'], 'server')} left"
-        lines.append(f"  metadata        {left}: {METADATA[metadata['outcome']]}")
+        lines.append(f"  metadata        {left}. {metadata['effect'] or 'The cluster would go on.'}")
     lines.append(f"  new uploads     {UPLOADS[document['uploads']]}")
     if document["already_lost"]:
         lines.append(f"  unreadable now  {count(document['already_lost'], 'chunk')}, whatever happens: see dfs fsck")

@@ -10,7 +10,7 @@ groups:
         expr: dfs_debt_lost_chunks > 0
         for: 0m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} chunks have no live copy. Start the dead chunk servers."}
+        annotations: {summary: "{{ $value }} chunks have no live copy. dfs status says what to do."}
       - alert: DfsSingleCopy
         expr: dfs_debt_single_copy_chunks > 0
         for: 5m
@@ -35,17 +35,17 @@ groups:
         expr: dfs_chunk_server_state{state="dead"} == 1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.node }} is dead. Start it, or remove it with dfs node remove."}
+        annotations: {summary: "{{ $labels.node }} is dead. dfs status says what to do."}
       - alert: DfsMetadataDown
         expr: dfs_meta_up == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.node }} does not answer. Start it."}
+        annotations: {summary: "{{ $labels.node }} does not answer. dfs status says what to do."}
       - alert: DfsFilling
         expr: dfs_chunk_server_free_bytes < 0.1 * (dfs_chunk_server_free_bytes + dfs_chunk_server_used_bytes)
         for: 15m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.node }} is 90 % full. Add a chunk server or run dfs rebalance."}
+        annotations: {summary: "{{ $labels.node }} is 90 % full. Add a disk or run dfs rebalance."}
       - alert: DfsQuota
         expr: dfs_bucket_bytes > 0.9 * dfs_bucket_quota_bytes
         for: 15m

@@ -170,7 +170,7 @@ def _flags(parser: Parser) -> None:
     )
     add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
-    add("--recover", action="store_true", help="most metadata members are lost for good: go on from the one here")
+    add("--recover", action="store_true", help="most metadata members are lost for good: go on from one, or a backup")
     add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
 

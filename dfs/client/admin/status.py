@@ -19,6 +19,7 @@ from dfs.client.admin.mirrors import status_of
 from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
+from dfs.client.health.advice import START_SERVE
 from dfs.client.health.layout import disk_versions
 from dfs.client.health.words import in_order
 from dfs.client.results import MirrorStatus
@@ -56,7 +57,6 @@ Via = Login | LeaderCaller | None
 """A login for connections of their own, or a caller whose connections are kept, for who asks again and again."""
 
 TIMEOUT = 2.0
-START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
 GRACE = 0.5  # seconds that the others have once one has answered
 
 

@@ -12,7 +12,7 @@ from itertools import combinations
 from attrs import define, field, frozen
 
 from dfs.client.admin.survey import Part
-from dfs.protocol.messages import SurveyedNode
+from dfs.protocol.messages import BACKUP_NAME, SurveyedNode
 
 NAMED = 100
 """Files that are named in a report; the others are counted."""
@@ -48,12 +48,14 @@ class WhatIf:
 
     :param places: nodes that would be left to have copies.
     :param drains: they are emptied, not lost: they can be read until everything is copied.
+    :ivar backups: of the metadata; ``backups_left`` of them could still be read.
     """
 
     def __init__(self, loses: Callable[[SurveyedNode], bool], places: int, drains: bool = False) -> None:
         self._loses, self._places, self._drains = loses, places, drains
-        self._file_lost = self._file_single = False
+        self._file_lost = self._file_single = self._is_unreadable = False
         self.losses = Losses()
+        self.backups = self.backups_left = 0
 
     def take(self, part: Part) -> None:
         """Fold a part in."""
@@ -61,6 +63,7 @@ class WhatIf:
         for chunk in part.chunks:
             scheme, left = part.scheme(chunk), part.live(chunk, self._loses)
             if scheme.tolerance(part.live(chunk)) < 0:
+                self._is_unreadable = True
                 losses.already_lost += 1
                 continue
             if scheme.tolerance(left) < 0 and not self._drains:
@@ -86,7 +89,10 @@ class WhatIf:
             losses.past_files_lost += 1
         elif self._file_lost and len(losses.names) < NAMED:
             losses.names.append(part.info.name)
-        self._file_lost = self._file_single = False
+        if part.info.name == BACKUP_NAME:
+            self.backups += 1
+            self.backups_left += not (self._file_lost or self._is_unreadable)
+        self._file_lost = self._file_single = self._is_unreadable = False
 
 
 @frozen

@@ -11,7 +11,7 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     survival   which losses the bytes and the names survive
     room       how much more fits, whether uploads work, and when the disks will be full
     problems   what is wrong: one problem for one event
-    advice     what to do, in the commands that fit how the cluster was started
+    advice     what to do: the one source of it
     verdict    the headline and its detail
     words      numbers and lists in sentences
 """

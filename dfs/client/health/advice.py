@@ -1,4 +1,8 @@
-"""What to do, in the commands that fit how the cluster was started.  Pure.
+"""What to do about the health of a cluster.  Pure.
+
+The advice is for owners of `dfs serve`.  Where it does not fit servers that were started otherwise, they get one
+general sentence.  An alarm states only a fact, because its server does not know what started it; `for_alarm` adds the
+cure.
 
 No command here makes a second cluster, erases a present file or makes one less safe.  One that erases the past says so,
 and never comes first.  A command is offered only where it would be accepted.
@@ -8,7 +12,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Sequence
-from itertools import islice
 
 from attrs import evolve
 
@@ -36,6 +39,30 @@ FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that a
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
     "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
+)
+WAIT_FOR_CONVERSION = Advice("Wait: files are being given the redundancy of their folders.")
+FIND_SINGLE_COPIES = Advice(
+    "See which folders have one copy.",
+    "A file that was stored with `--replication 1` keeps its one copy until it is stored again.",
+    (("dfs", "redundancy"),),
+)
+SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
+BACK_UP = Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),))
+CHECK_DISK = Advice("Check the disk, or replace it.")
+CURES = {
+    ProblemKind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
+    ProblemKind.PROVIDER: Advice(
+        "Check the provider. If its addresses have changed, run `dfs sso add` again.",
+        "Keys, and those who are signed in, are not affected.",
+    ),
+    ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
+    ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
+    ProblemKind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
+}
+START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
+DAMAGED_TABLES = (
+    "the tables of the metadata on this disk are damaged. A running `dfs serve` replaces them by itself if that loses "
+    "no change. Otherwise its log says why not, and it waits for `dfs serve --recover`"
 )
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
 ERASED = {
@@ -103,7 +130,7 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
         owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
         return Advice(f"Check {mount}", joined(how, owner, keep, which, complaint, cause))
     if disk.condition is DiskState.SOUND:
-        return _start_chunk_servers([disk], layout)
+        return _start_again([disk], COUNTS_AGAIN)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", reason)
 
@@ -135,43 +162,67 @@ def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> 
     return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
 
-def start_machine(host: str, layout: Layout) -> list[Advice]:
-    if layout.starter is Starter.SERVE:
-        name = layout.machine_name(host)
-        return [Advice(f"Check that {name} can be reached, and that `dfs serve` runs there.", COUNTS_AGAIN)]
-    members = [member for member in layout.members if member.host == host]
-    starts = [_start_chunk_servers(layout.machines[host], layout)]
-    starts += [start_members(members, layout)] if members else []
-    return [Advice(f"Check that {host} runs and can be reached.", COUNTS_AGAIN), *starts]
+def start_machine(host: str, layout: Layout) -> Advice:
+    runs = "`dfs serve` runs" if layout.starter is Starter.SERVE else "its servers run"
+    return Advice(f"Check that {layout.machine_name(host)} can be reached, and that {runs} there.", COUNTS_AGAIN)
 
 
-def _local_start(layout: Layout) -> tuple[tuple[str, ...], ...]:
-    """It names the cluster's folder, because in any other folder the command would make a new cluster."""
-    servers: list[Disk | Member] = [*layout.disks, *layout.members]
-    ends = ((each.path, f"/{each.name}/data") for each in servers)
-    folders = (path.removesuffix(end) for path, end in ends if path.endswith(end))
-    return tuple(("dfs", "cluster", "up", "--dir", folder) for folder in islice(folders, 1))
-
-
-def _start_chunk_servers(disks: Sequence[Disk], layout: Layout) -> Advice:
-    """`dfs init` writes the unit dfs-chunk.  Further servers of a machine have units that the operator named."""
-    lines = (
-        ("ssh", disk.host, "sudo", "systemctl", "start", "dfs-chunk")
-        if len(layout.machines[disk.host]) == 1
-        else ("ssh", disk.host, "systemctl", "list-units", "--all", "dfs-*")
-        for disk in disks
-    )
-    commands = _local_start(layout) if layout.starter is Starter.LOCAL else _commands(lines)
-    return Advice(f"Start {listed([disk.name for disk in disks])} again.", COUNTS_AGAIN, commands)
+def _start_again(servers: Sequence[Disk | Member], reason: str) -> Advice:
+    """For servers that `dfs serve` did not start."""
+    how = "Use what started the servers: systemd, `twistd` or `dfs cluster up`."
+    return Advice(f"Start {listed([each.name for each in servers])} again.", joined(how, reason))
 
 
 def start_members(members: Sequence[Member], layout: Layout) -> Advice:
     if layout.starter is Starter.SERVE:
         return Advice("Read the log of `dfs serve` if this lasts.", "It starts or replaces the metadata server itself.")
-    lines = (("ssh", member.host, "sudo", "systemctl", "start", "dfs-meta") for member in members)
-    commands = _local_start(layout) if layout.starter is Starter.LOCAL else _commands(lines)
-    text = f"Start {listed([member.name for member in members])} again."
-    return Advice(text, "A majority of the metadata servers must be running.", commands)
+    return _start_again(members, "A majority of the metadata servers must be running.")
+
+
+def await_disks(silent: Sequence[Disk], layout: Layout) -> Advice:
+    return Advice(f"Bring back {layout.phrase(silent)}.", COUNTS_AGAIN)
+
+
+# ---- the metadata
+
+
+def reach_leader(why: str) -> Advice:
+    """:param why: the message of the error."""
+    return Advice("If this lasts, check the network and its load.", sentence_of(why))
+
+
+def reach_cluster(layout: Layout, why: str) -> list[Advice]:
+    """No metadata server answers.  ``layout`` has no members if none ever did."""
+    start = regain_majority(layout) if layout.members else [Advice("Start `dfs serve`, or the metadata servers.")]
+    return [*start, Advice("If they run, check the network.", sentence_of(why))]
+
+
+def recovery(layout: Layout) -> str:
+    """What goes on from a member that has survived the majority."""
+    return "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
+
+
+def find_names(layout: Layout) -> str:
+    """What brings the names of the files back after all members were lost."""
+    if layout.starter is Starter.SERVE:
+        return "`dfs serve --recover` restores the names from a backup, or from the chunks"
+    return "only `dfs rebuild` finds the files again"
+
+
+def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
+    """What could be recovered if all members were lost, but not all disks.
+
+    :param backups: of the metadata; ``backups_left`` of them could still be read.
+    """
+    lost = "Users, keys and settings would be lost"
+    if layout.starter is not Starter.SERVE:
+        return f"{lost}; {find_names(layout)}."
+    if backups_left:
+        return (
+            f"{recovery(layout)} would restore names, users, keys and settings from their backup, and add newer files."
+        )
+    why = "their backups would be lost too" if backups else "they have no backup yet; `dfs meta backup` makes one"
+    return f"{recovery(layout)} would find the remaining files again. {lost}, because {why}."
 
 
 def regain_majority(layout: Layout) -> list[Advice]:
@@ -255,6 +306,34 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
     return [Advice(text, "See below when that is safe. It does not work if DFS_WRITE_QUORUM asks for more.")]
 
 
+# ---- alarms that no other problem explains
+
+
+def for_alarm(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
+    """Empty if the alarm's own sentence says all that is known."""
+    is_served = layout.starter is Starter.SERVE
+    if kind is ProblemKind.DRAIN:
+        return [
+            add_disk(layout, f"Add a {layout.noun}."),
+            Advice("Or end the drain.", commands=(("dfs", "node", "undrain", subject),)),
+        ]
+    if kind is ProblemKind.REPLACED_FOLDER:
+        mount = "If the old disk is not mounted, mount it"
+        mount += "." if is_served else ", and start its server again."
+        return [Advice(mount), Advice("If it is lost, forget it.", commands=(("dfs", "node", "remove", subject),))]
+    if kind is ProblemKind.UNKNOWN_REPLICAS and is_served:
+        text = "If this disk was missing when `--recover` restored the backup, `dfs rebuild --dir DISK` adds its files."
+        return [
+            Advice(text, "In other cases no command brings them back. To free the space, retire and erase the disk.")
+        ]
+    if kind is ProblemKind.UNKNOWN_REPLICAS:
+        return [Advice("`dfs rebuild` finds their files only if all metadata was lost.")]
+    if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
+        how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/machines.md)"
+        return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]
+    return [CURES[kind]] if kind in CURES else []
+
+
 # ---- while nothing is wrong
 
 
@@ -277,7 +356,7 @@ def precautions(facts: Facts) -> list[Advice]:
     elif len(layout.machines) == 1 and not facts.mirrors:
         reason = "All disks are in one machine, so fire or theft would take them all."
         todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH))
-    if facts.notifies_nobody and layout.starter is not Starter.LOCAL:
+    if facts.notifies_nobody:
         reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
     return [*_better_scheme(facts), *todo, *_faster_metadata(facts)]

@@ -5,14 +5,14 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.client.health import advice
-from dfs.client.health.answer import Advice, Health, Problem, Tone, Verdict
+from dfs.client.health.answer import Health, Problem, Tone, Verdict
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Layout
 from dfs.client.health.problems import NOT_SERVED, problems
 from dfs.client.health.room import can_upload, room
 from dfs.client.health.survival import can_read, survival
 from dfs.client.health.verdict import further_advice, verdict
-from dfs.client.health.words import joined, sentence_of
+from dfs.client.health.words import joined
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 
@@ -51,8 +51,7 @@ def unreachable(last: Health | None, why: str) -> Health:
     """
     layout = last.layout if last else Layout()
     layout = evolve(layout, members=tuple(evolve(member, is_up=False) for member in layout.members))
-    start = advice.regain_majority(layout) if layout.members else [Advice("Start the metadata servers.")]
-    todo = (*start, Advice("If they run, check the network.", sentence_of(why)))
+    todo = tuple(advice.reach_cluster(layout, why))
     problem = Problem(ProblemKind.NO_LEADER, "", Tone.MISSING, "The cluster does not answer.", NOT_SERVED, todo)
     said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, "Stored files stay on the disks."), problem)
     return Health(said, (problem,), layout, last.cluster_id if last else "", can_read=False, can_upload=False)

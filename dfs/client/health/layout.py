@@ -29,16 +29,11 @@ class Starter(enum.Enum):
     """What started the servers."""
 
     SERVE = "serve"  # `dfs serve`
-    LOCAL = "local"  # `dfs cluster up`
-    OPERATOR = "operator"  # the units of `dfs init`, or twistd
+    OPERATOR = "operator"  # the units of `dfs init`, twistd, or `dfs cluster up`
 
 
 def host_of(address: str) -> str:
     return address.rpartition(":")[0]
-
-
-def is_loopback(host: str) -> bool:
-    return host.startswith(("127.", "localhost", "[::1]"))
 
 
 @frozen
@@ -343,10 +338,7 @@ def _share(server: ChunkServerInfo, member: MetaMember, own: DiskInfo | None) ->
 
 
 def _starter(status: Status) -> Starter:
-    if any(disk_of(member.name) for member in status.members):
-        return Starter.SERVE
-    addresses = [*(each.address for each in status.members), *(each.address for each in status.chunk_servers)]
-    return Starter.LOCAL if all(is_loopback(host_of(address)) for address in addresses) else Starter.OPERATOR
+    return Starter.SERVE if any(disk_of(member.name) for member in status.members) else Starter.OPERATOR
 
 
 def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter, version: str) -> Disk:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from dfs.client.health import advice
-from dfs.client.health.answer import Advice, Problem, Room, Tone
+from dfs.client.health.answer import Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
@@ -24,16 +24,6 @@ from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
 NOT_SERVED = "No file can be read or stored."
-LOOKS = {
-    Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
-    Kind.PROVIDER: Advice(
-        "Check the provider. If its addresses have changed, run `dfs sso add` again.",
-        "Keys, and those who are signed in, are not affected.",
-    ),
-    Kind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
-    Kind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
-    Kind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
-}
 
 
 def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, ...]:
@@ -86,7 +76,7 @@ class _Finder:
         facts, layout = self._facts, self._layout
         if leader := next((member for member in layout.members if member.name == facts.followed), None):
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
-            look = Advice("If this lasts, check the network and its load.", sentence_of(self._why_silent(leader)))
+            look = advice.reach_leader(self._why_silent(leader))
             return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (look,))
         full = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         for member in layout.members:
@@ -137,7 +127,7 @@ class _Finder:
         for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
             self._take(name, Kind.GATEWAY)
         summary = f"The machine {self._layout.machine_name(host)} does not answer."
-        todo = (*advice.start_machine(host, self._layout), *advice.forget(disks, self._facts))
+        todo = (advice.start_machine(host, self._layout), *advice.forget(disks, self._facts))
         names = tuple(disk.name for disk in disks)
         return Problem(Kind.MACHINE, host, Tone.MISSING, summary, self._loss, todo, names)
 
@@ -148,8 +138,8 @@ class _Finder:
         is_gone = disk.is_down and (bool(complaint) or any(not member.is_up for member in members))
         if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):
             trouble = self._take(disk.name, Kind.DISK)
-            summary = f"{name} is in trouble."
-            return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, (), (disk.name,)) if trouble else None
+            summary, check = f"{name} is in trouble.", (advice.CHECK_DISK,)
+            return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, check, (disk.name,)) if trouble else None
         self._take_members(members)
         if is_replaced and layout.starter is not Starter.SERVE:
             return None  # the alarm about its folder tells of it
@@ -197,8 +187,8 @@ class _Finder:
             yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (advice.place_pieces(layout),))
         elif coding is not None and coding.exposed_bytes and coding.obstacle and not is_silent:
             summary = f"{format_size(coding.exposed_bytes)} of files are less safe than their folder asks."
-            look = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
-            yield Problem(Kind.CONVERSION, "", Tone.DOUBT, summary, sentence_of(coding.obstacle), (look,))
+            why = sentence_of(coding.obstacle)
+            yield Problem(Kind.CONVERSION, "", Tone.DOUBT, summary, why, (advice.SEE_CONVERSION,))
 
     # ---- space
 
@@ -255,7 +245,7 @@ class _Finder:
         if backups is not None and backups.due_ms >= 1000 * HOUR and self._layout.starter is Starter.SERVE:
             age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."
             effect = joined(age, "If all metadata members are lost, renames, users and settings may be lost with them.")
-            todo = (Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),)),)
+            todo = (advice.BACK_UP,)
             yield Problem(Kind.METADATA_BACKUP, "", Tone.DOUBT, "The backup of the metadata is overdue.", effect, todo)
 
     def _other_alarms(self) -> Iterator[Problem]:
@@ -265,7 +255,7 @@ class _Finder:
         for (kind, subject), sentence in self._alarms.items():
             disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER) else None
             where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
-            todo = (LOOKS[kind],) if kind in LOOKS else ()
+            todo = tuple(advice.for_alarm(kind, subject, layout))
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
 
 

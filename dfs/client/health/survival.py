@@ -9,6 +9,7 @@ from itertools import accumulate
 from operator import and_
 from typing import Literal
 
+from dfs.client.health import advice
 from dfs.client.health.answer import Losses, Survival
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
@@ -153,7 +154,7 @@ def limits_of_promise(schemes: Collection[Scheme], layout: Layout) -> str:
 
 def _names_only(layout: Layout) -> str:
     kept = f"The names of the files are in the metadata, which survives {phrase(of_names(layout))}."
-    return f"{kept} Without it, only `dfs rebuild` finds the files again."
+    return f"{kept} Without it, {advice.find_names(layout)}."
 
 
 def metadata_sentence(layout: Layout) -> str:
@@ -162,10 +163,10 @@ def metadata_sentence(layout: Layout) -> str:
     if members == 1 and len(layout.drives) <= 1:
         return "File names are on one metadata server."
     if members == 1:
-        return "File names are on one metadata server. If its disk is lost, `dfs rebuild` finds the files again."
+        return f"File names are on one metadata server. If its disk is lost, {advice.find_names(layout)}."
     line = f"File names are on {members} metadata servers"
     line += "." if len(running) == members else f", of which {len(running)} answer{'s' * (len(running) == 1)}."
-    if _is_pair(layout):
+    if is_pair(layout):
         return f"{line} If one fails, the other goes on after a short pause."
     if any(metadata_after(layout, {name}) != "serves" for name in running):
         return f"{line} If another one fails, the cluster stops until it is back or recovered."
@@ -177,7 +178,24 @@ def metadata_sentence(layout: Layout) -> str:
     return f"{line} {NUMBERS.get(spare, 'one').title()} may fail without a pause. More would stop the cluster."
 
 
-def _is_pair(layout: Layout) -> bool:
+def metadata_fate(layout: Layout, lost: Collection[str], disks_left: int, backups: int, backups_left: int) -> str:
+    """What the loss of these members would mean, or "" if the cluster would go on without a pause.
+
+    :param backups: of the metadata; ``backups_left`` of them could still be read.
+    """
+    outcome = metadata_after(layout, lost)
+    if outcome == "serves":
+        return ""
+    if outcome == "lost" and not disks_left:
+        return "No disk would be left to recover from."
+    if outcome == "lost":
+        return f"All metadata servers would be lost. {advice.after_all_members(layout, backups, backups_left)}"
+    if is_pair(layout):
+        return "The cluster would pause briefly, and go on by itself."
+    return f"The cluster would stop until {advice.recovery(layout)} goes on from a metadata server that is left."
+
+
+def is_pair(layout: Layout) -> bool:
     """Whether `dfs serve` lets either of two members go on without the other."""
     is_two = len(layout.members) == len(_voters(layout)) == 2
     return is_two and layout.starter is Starter.SERVE and layout.members[0].host == layout.members[1].host
@@ -190,9 +208,9 @@ def _pause(found: Survival, layout: Layout) -> str:
         return ""
     if smooth == total:
         return f"Nothing stops at {further(smooth, layout)}."
-    recovery = "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
+    recovery = advice.recovery(layout)
     stop = f"the service may stop and need {recovery}"
-    if _is_pair(layout):
+    if is_pair(layout):
         pause = f"After one {'more ' * layout.has_lost_disks}lost disk, the service pauses briefly and goes on"
         return f"{pause}; if that disk is lost while the machine is off, it needs {recovery}."
     if not smooth.disks:

@@ -172,12 +172,11 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
         return [advice.WAIT] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
     if silent := layout.in_state(NodeState.SUSPECT):
         if awaited(facts):
-            return [Advice(f"Bring back {layout.phrase(silent)}.", advice.COUNTS_AGAIN)]
+            return [advice.await_disks(silent, layout)]
         return [advice.announce_maintenance(silent)]
     todo = [*advice.finish_upgrade(layout), *advice.precautions(facts)]
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
         if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:
-            return [Advice("Wait: files are being given the redundancy of their folders."), *todo]
-        reason = "A file that was stored with `--replication 1` keeps its one copy until it is stored again."
-        todo.insert(0, Advice("See which folders have one copy.", reason, (("dfs", "redundancy"),)))
+            return [advice.WAIT_FOR_CONVERSION, *todo]
+        todo.insert(0, advice.FIND_SINGLE_COPIES)
     return todo

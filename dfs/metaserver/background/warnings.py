@@ -24,10 +24,7 @@ def _singles(leader: Leader) -> dict[str, str]:
     debt, work = leader.copies.debt(), leader.copies.work()
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
-    return {
-        "": f"chunks with a single copy and no server for another: {debt.single} ({work.reason}); start the "
-        "chunk servers that are down, or add one"
-    }
+    return {"": f"chunks with a single copy and no server for another: {debt.single} ({work.reason})"}
 
 
 def _drains(leader: Leader) -> dict[str, str]:
@@ -41,8 +38,7 @@ def _drains(leader: Leader) -> dict[str, str]:
         if left is not None and left.chunks and leader.state(number) is NodeState.DRAINING:
             name = leader.services.roster.name(number)
             found[name] = (
-                f"the drain of {name} is stuck, because no other server can take {left.chunks} chunks: {work.reason}; "
-                f"add a chunk server, or run `dfs node undrain {name}`"
+                f"the drain of {name} is stuck, because no other server can take {left.chunks} chunks: {work.reason}"
             )
     return found
 
@@ -62,9 +58,7 @@ def _folders(leader: Leader) -> dict[str, str]:
     found = {}
     for number, record in leader.services.roster.replaced():
         found[f"{record.name}/{number}"] = (
-            f"{record.name} was started with another folder (chunks in the old one: {record.chunks}): if the old disk "
-            f"is not mounted, stop {record.name}, mount it and start it again; if the folder is lost, run `dfs node "
-            f"remove {record.name}/{number}`"
+            f"{record.name} was started with another folder (chunks in the old one: {record.chunks})"
         )
     return found
 

@@ -1,4 +1,4 @@
-"""The alarm for a chunk server whose disk is in trouble: which disk, what the cluster does, what the operator does."""
+"""The alarm for a chunk server whose disk is in trouble: which disk, and what the cluster does about it."""
 
 from __future__ import annotations
 
@@ -6,16 +6,9 @@ from dfs.disk.probe import Condition, DiskState, describe
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import ReportHealth
 
-AVOIDED = "It gets no new chunks: check the disk, or replace it"
-FAILED = (
-    "If that lasts {seconds:g} s, its replicas count as lost and are copied from other servers. Check the disk, its"
-    " cable and its mount; to replace it, mount an empty disk there. Unless `dfs serve` runs {name}, stop it first"
-    " and start it afterwards"
-)
-READ_ONLY = (
-    "Its replicas can still be read, and are copied to other servers that have room. When nothing is left to repair,"
-    " repair or replace the disk. Unless `dfs serve` runs {name}, stop it first"
-)
+AVOIDED = "It gets no new chunks"
+FAILED = "If that lasts {seconds:g} s, its replicas count as lost and are copied from other servers"
+READ_ONLY = "Its replicas can still be read, and are copied to other servers that have room"
 
 
 def disk_alarm(name: str, report: ReportHealth, dead_after: float) -> str:
@@ -28,6 +21,6 @@ def disk_alarm(name: str, report: ReportHealth, dead_after: float) -> str:
     elif disk.state is DiskState.SOUND:
         sentence = f"{name}: {report.trouble} (at {disk.folder}). {AVOIDED}"
     else:
-        advice = (FAILED if disk.state is DiskState.FAILED else READ_ONLY).format(name=name, seconds=dead_after)
-        sentence = f"{name}: the disk of {disk.folder} {describe(Condition(disk.state, disk.reason))}. {advice}"
+        effect = FAILED.format(seconds=dead_after) if disk.state is DiskState.FAILED else READ_ONLY
+        sentence = f"{name}: the disk of {disk.folder} {describe(Condition(disk.state, disk.reason))}. {effect}"
     return sentence.encode()[:MAX_SENTENCE].decode(errors="ignore")

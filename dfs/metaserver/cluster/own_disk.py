@@ -85,6 +85,5 @@ class OwnDisk:
             ProblemKind.METADATA_DISK,
             self._config.node,
             f"{self._config.node}: the disk of {info.folder} {describe(condition)}. This metadata server cannot store"
-            " changes. Check the disk, its cable and its mount; if the disk is lost, replace the member"
-            " (doc/machines.md)",
+            " changes",
         )

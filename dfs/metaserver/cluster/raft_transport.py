@@ -150,8 +150,7 @@ class RaftTransport:
         self._alarms.set(
             ProblemKind.METADATA_FOLDER,
             member,
-            f"{member} was started with another folder than before, so the others ignore it: if its disk is not "
-            "mounted, mount it and start it again; if the folder is lost, replace the member",
+            f"{member} was started with another folder than before, so the others ignore it",
         )
         raise Forbidden(f"{self._node} knows {member} by another data folder")
 

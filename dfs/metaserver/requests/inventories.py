@@ -138,8 +138,7 @@ class InventoryRequests:
         name = self._services.roster.name(node)
         if turn.unknown:
             sentence = (
-                f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept, and take space. "
-                "`dfs rebuild` finds their files only if all metadata was lost"
+                f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept, and take space"
             )
             self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, sentence, server=node)
         else:

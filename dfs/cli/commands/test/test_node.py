@@ -74,7 +74,7 @@ class FakeClient:
         self.info = INFO
         self.typed_alarms: tuple[Alarm, ...] = (
             Alarm("drain", "chunk-33", "the drain of chunk-33 is stuck"),
-            Alarm("drain", "chunk-3", "the drain of chunk-3 is stuck: add a chunk server"),
+            Alarm("drain", "chunk-3", "the drain of chunk-3 is stuck"),
         )
 
     @property
@@ -103,7 +103,7 @@ class WaitTests(SynchronousTestCase):
             clock.advance(node.LOOK_AGAIN)
         self.assertEqual(self.successResultOf(waiting), 0)
         told = [line for line in printed.getvalue().splitlines() if "is stuck" in line]
-        self.assertEqual(told, ["the drain of chunk-3 is stuck: add a chunk server"])
+        self.assertEqual(told, ["the drain of chunk-3 is stuck; `dfs status` says what to do"])
 
 
 class ShowTests(SynchronousTestCase):

@@ -16,8 +16,9 @@ from dfs.cli.commands.status import show, stored
 from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
 from dfs.client.admin.monitor import gather_facts
-from dfs.client.admin.status import START_SERVE, Look, ask, ask_all, look, merge, status
+from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
+from dfs.client.health.advice import START_SERVE
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import served
 from dfs.protocol.errors import Disconnected

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from itertools import combinations
 
+from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import AllLosses, Losses, WhatIf
-from dfs.protocol.messages import FileInfo, SurveyedChunk, SurveyedNode
+from dfs.protocol.messages import BACKUP_NAME, FileInfo, SurveyedChunk, SurveyedNode
 from dfs.protocol.values import FileId, Generation, NodeState
 
 NODES = 5
@@ -65,6 +66,14 @@ class WhatIfTests(SynchronousTestCase):
         self.assertEqual((found.files_lost, found.chunks_lost, found.bytes_lost), (1, 2, 20))
         self.assertEqual((found.names, found.already_lost, found.to_copy), (["f1"], 0, 10))
 
+    def test_backups(self) -> None:
+        """A backup of the metadata is left only if every chunk of it could still be read."""
+        fold = WhatIf(lambda node: node.number == 1, NODES)
+        holders = [[{2}, {1}], [{DEAD}, {2}], [{1, 2}, {3}], [{2}]]
+        for part in parts([[frozenset(each) for each in chunks] for chunks in holders]):
+            fold.take(part if part.info.name == "f4" else evolve(part, info=evolve(part.info, name=BACKUP_NAME)))
+        self.assertEqual((fold.backups, fold.backups_left), (3, 1))
+
     def test_dead_already(self) -> None:
         """What cannot be read now is not blamed on the question."""
         found = losses([[frozenset((DEAD,))]], frozenset((1,)))
@@ -94,9 +103,7 @@ class WhatIfTests(SynchronousTestCase):
             self.assertEqual(found.chunks_lost, sum(bool(now) and not now - lost for now in chunks))
             self.assertEqual(found.chunks_single, sum(len(then) == 1 for then in left))
             self.assertEqual(found.to_copy, sum(10 * max(0, 3 - len(then)) for then in left if then))
-            lost_files = [
-                any(where - {DEAD} and not where - {DEAD} - lost for where in chunks) for chunks in layout
-            ]
+            lost_files = [any(where - {DEAD} and not where - {DEAD} - lost for where in chunks) for chunks in layout]
             self.assertEqual(found.files_lost, sum(lost_files))
 
         check()

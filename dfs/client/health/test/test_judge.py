@@ -1,15 +1,16 @@
 """The Health of each state of a cluster."""
 
+from itertools import product
+
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses, Survival, Tone
 from dfs.client.health.judge import judge, unreachable
-from dfs.client.health.layout import Starter
 from dfs.client.health.room import fitting
-from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme, promise
+from dfs.client.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, SpaceSample
+from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind, SpaceSample
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import PACKING, Scheme
 
@@ -219,10 +220,25 @@ class SurvivalTests(SynchronousTestCase):
         ):
             self.assertTrue(metadata_sentence(facts(hosts=hosts).layout).endswith(ending), hosts)
 
-    def test_no_rebuild_from_a_lost_disk(self):
-        """A rebuild is promised only where another disk would be left."""
-        self.assertNotIn("rebuild", metadata_sentence(served(hosts="a", seats=(0,)).layout))
-        self.assertIn("rebuild", metadata_sentence(served(hosts="aa", seats=(0,)).layout))
+    def test_no_recovery_from_a_lost_disk(self):
+        """A recovery is promised only where another disk would be left."""
+        self.assertNotIn("recover", metadata_sentence(served(hosts="a", seats=(0,)).layout))
+        self.assertIn("--recover", metadata_sentence(served(hosts="aa", seats=(0,)).layout))
+
+    def test_fate_of_the_metadata(self):
+        """Users and keys are called lost only if no backup would bring them back.  A pair needs no recovery."""
+        four, pair, every = served().layout, served(hosts="aa").layout, {f"nasa-{each}.m1" for each in "123"}
+        for layout, lost, disks_left, backups, backups_left, said in (
+            (four, {"nasa-1.m1"}, 3, 1, 1, "^$"),
+            (four, every - {"nasa-3.m1"}, 2, 1, 1, "stop until `dfs serve --recover` goes on"),
+            (pair, {"nasa-1.m1"}, 1, 1, 1, "go on by itself"),
+            (four, every, 1, 2, 1, "`dfs serve --recover` would restore names, users, keys and settings"),
+            (four, every, 1, 2, 0, "--recover` would find .* lost, because their backups would be lost"),
+            (four, every, 1, 0, 0, "--recover` would find .* no backup yet; `dfs meta backup`"),
+            (four, every, 0, 1, 0, "^No disk would be left"),
+            (facts().layout, {"a.m1", "b.m1", "c.m1"}, 1, 1, 1, "settings would be lost; only `dfs rebuild`"),
+        ):
+            self.assertRegex(metadata_fate(layout, lost, disks_left, backups, backups_left), said)
 
 
 class RoomTests(SynchronousTestCase):
@@ -444,24 +460,34 @@ class ProblemTests(SynchronousTestCase):
 
 class AdviceTests(SynchronousTestCase):
     def test_fits_the_start(self):
-        """Each kind of cluster is advised its own commands, and dfs-chunk only where that is the disk's unit."""
+        """Each kind of cluster is advised only commands that work there."""
         for given, expected in (
             (served("dead"), ["dfs retire nasa-1"]),
-            (facts("dead", starter=Starter.LOCAL), ["dfs node remove a"]),
-            (facts("dead"), ["ssh a sudo systemctl start dfs-chunk", "dfs node remove a"]),
-            (facts("dead", hosts="aabb"), ["ssh a systemctl list-units --all 'dfs-*'", "dfs node remove a"]),
+            (facts("dead"), ["dfs node remove a"]),
             (facts("failed"), []),
-            (facts(silent=[0, 1], **NO_LEADER), [f"ssh {host} sudo systemctl start dfs-meta" for host in "ab"]),
+            (facts(silent=[0, 1], **NO_LEADER), []),
             (facts(alarms=alarms(("mirror", "m"))), ["dfs mirror list"]),
+            (facts(alarms=alarms(("replaced-folder", "a/7"))), ["dfs node remove a/7"]),
+            (served(alarms=alarms(("drain", "nasa-1"))), ["dfs node undrain nasa-1"]),
         ):
             self.assertEqual(commands(given), expected)
 
-    def test_local_cluster(self):
-        """Its start names its folder, so that it makes no second cluster where it is typed."""
-        given = facts("dead", starter=Starter.LOCAL)
-        disks = tuple(evolve(disk, path=f"/srv/play/{disk.name}/data") for disk in given.layout.disks)
-        start = judge(evolve(given, layout=evolve(given.layout, disks=disks))).problems[0].advice[0]
-        self.assertEqual(start.lines(["--meta", "a:1"]), ["dfs cluster up --dir /srv/play"])
+    def test_speaks_of_serve(self):
+        """Under `dfs serve` no sentence names another way to start servers, or `rebuild` in place of `--recover`."""
+        troubles = [{}, {"silent": [0]}, {"silent": [0, 1], **NO_LEADER}, {"chunks": 2, "aside": 2, "single": 1}]
+        troubles += [{"alarms": alarms((kind, "nasa-1"))} for kind in ProblemKind]
+        shapes = [("a", (0,)), ("aa", (0,)), ("aa", (0, 1)), ("aaaaaa", (0, 1, 2)), ("aabbcc", (0, 2, 4))]
+        states = ((), ("dead",), ("dead", "dead"), ("suspect",), ("failed",), ("read-only",), ("full",))
+        for (hosts, seats), state, trouble in product(shapes, states, troubles):
+            scheme = Scheme.copies(min(len(hosts), 4))
+            given = served(*state, hosts=hosts, seats=seats, files=[(scheme, range(scheme.pieces))], **trouble)
+            health, layout = judge(given), given.layout
+            said = [health.verdict, health.problems, health.advice, unreachable(health, "").problems]
+            text = repr([*said, metadata_sentence(layout), limits_of_promise([scheme], layout)])
+            text = text.replace(
+                "restored the backup, `dfs rebuild", ""
+            )  # it follows --recover, for a disk that returns
+            self.assertNotRegex(text, "dfs.{1,4}cluster|twistd|systemd|rebuild")
 
     def test_retire_only_when_safe(self):
         """Not while the disk holds what the others lack, nor if too few would be left."""

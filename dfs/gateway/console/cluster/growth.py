@@ -97,7 +97,8 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
     if folder in paths:
         raise HttpError(400, f"{folder} is a disk of {name} already. Name the folder of the new disk.")
     if layout.starter is not Starter.SERVE:
-        return [_step(f"On {name}, start one more chunk server:", *_chunk_server(layout, host, folder))]
+        text = f"On {name}, start one more chunk server, with the key file of the others:"
+        return [_step(text, *_chunk_server(layout, host, folder))]
     disks = [*dict.fromkeys(filter(None, paths)), folder]
     return [
         _step(f"On {name}, stop `dfs serve`. Start it with the same flags and all disks:", "dfs", "serve", *disks),

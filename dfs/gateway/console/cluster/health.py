@@ -16,7 +16,7 @@ from dfs.client.api import Client
 from dfs.client.concurrency import locked, pause
 from dfs.client.health import Advice, Health
 from dfs.client.health.judge import unreachable
-from dfs.client.health.survival import metadata_after, metadata_sentence
+from dfs.client.health.survival import metadata_fate, metadata_sentence
 from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
 from dfs.gateway.console.cluster import picture
@@ -34,11 +34,6 @@ SLICE = 0.004  # seconds of work between two pauses of a survey
 FRESH = 0.5  # seconds for which a look is used again
 WAIT = 5.0
 EVENTS = 200
-METADATA_OUTCOMES = {
-    "serves": "",
-    "stops": "The cluster would stop until you recover it from a surviving metadata server.",
-    "lost": "All metadata servers would be lost, and with them the users, keys and settings.",
-}
 
 
 def verdict_document(health: Health, is_admin: bool) -> Document:
@@ -183,7 +178,8 @@ async def what_if(call: Call) -> Document:
         fold.take(part.without(failed) if failed else part)
         groups.update(picture.group_after(part, chunk, lost, in_doubt) for chunk in part.chunks)
     hosts = {host for host, own in layout.machines.items() if all(disk in disks for disk in own)}
-    metadata = METADATA_OUTCOMES[metadata_after(layout, layout.members_on(hosts, disks))]
+    left = sum(not disk.is_lost and disk not in disks for disk in layout.disks)
+    metadata = metadata_fate(layout, layout.members_on(hosts, disks), left, fold.backups, fold.backups_left)
     losses = fold.losses
     spared = "no further file" if losses.already_lost else "no file"
     return {

@@ -23,15 +23,7 @@ function trends({ headline, detail, space, traffic, minute }) {
 
 function ways({ starter, machines }) {
   if (!session.admin) return h("p.soft", {}, "An admin can add disks and machines here.");
-  if (starter === "local") return playground();
   return h("div.pair", {}, addDisk(machines), addMachine(starter === "serve"));
-}
-
-function playground() {
-  return h("div.pair", {}, h("section.stack", {},
-    h("h2", {}, "Add a chunk server"),
-    h("p", {}, prose("This cluster is a playground of `dfs cluster up`. For real disks and machines, use `dfs serve`.")),
-    copyable("dfs cluster add chunk")));
 }
 
 const folderField = (label, placeholder) => field(label, { name: "folder", required: true, placeholder });

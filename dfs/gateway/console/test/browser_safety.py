@@ -38,7 +38,7 @@ class SafetyTests(BrowserCase):
         self.sees(".advice >> nth=0", "Add a second disk")
         self.disk("m1-1").click()
         self.sees(".supposed", f"Without {self.dir} on m1, 3 files would be lost.")
-        self.sees(".supposed", "All metadata servers would be lost")
+        self.sees(".supposed", "No disk would be left")
         self.press("Back to now")
 
         self.upload(self.local("note", 10), f"{ODD}/{MARKUP}")

@@ -194,7 +194,7 @@ class ClusterTests(SynchronousTestCase):
         (alarm,) = cluster.status(cluster.leader()).alarms
         self.assertIn("chunk-1 was started with another folder (chunks in the old one: 1)", alarm)
         former = f"chunk-1/{mounted.node}"
-        self.assertIn(f"`dfs node remove {former}`", alarm)
+        self.assertEqual([each.subject for each in cluster.status(cluster.leader()).typed_alarms], [former])
         cluster.done(m.ChangeNode(former, m.NodeChange.REMOVE, 0, False), m.NodeAnswer)
         cluster.world.run(20.0)
         self.assertEqual(cluster.status(cluster.leader()).alarms, ())

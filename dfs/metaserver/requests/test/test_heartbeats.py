@@ -271,8 +271,7 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run_until(_page(cluster, chunk.name, chunk.number, chunk.held))
         self.assertEqual(chunk.taken[-1].unknown, 1)
         cluster.world.run(3.0)
-        self.assertIn("no record of", " ".join(cluster.status().alarms))
-        self.assertIn("only if all metadata was lost", " ".join(cluster.status().alarms))  # else a rebuild is refused
+        self.assertRegex(" ".join(cluster.status().alarms), "no record of; they are kept, and take space$")
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
 
     def test_replicas_from_the_future_stop_deletion(self) -> None:
