@@ -18,7 +18,7 @@ ONLY =
 .PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos lab soak planted bench-check clean
 
 help:
-	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
+	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
 	@echo 'make test             10 to 20 minutes: lint, documents, unit tests, the shorter tests on real processes'
 	@echo 'make test-rest        the other tests on real processes, browser, lab, mount, planted bugs, counts, more seeds'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
@@ -48,7 +48,7 @@ setup-system: setup
 	@$(RUN) tools/extras.py --system
 
 demo: setup
-	@DFS_DEAD_AFTER=5 $(RUN) -m dfs.cli.demo
+	@$(RUN) -m dfs.cli.demo
 
 test: setup
 	@$(RUN) tools/check.py --times $(N) $(if $(ONLY),-- $(ONLY))

@@ -1,7 +1,6 @@
-"""`make demo`: a newcomer watches a real cluster lose its leader and a disk's worth of copies, go on, and undo damage.
+"""`make demo`: a real `dfs serve` stores files, is killed, loses a disk, heals, and undoes a mistake.
 
-Everything is done with the `dfs` command in processes of its own, as a user
-would; the script compares the bytes and fails loudly if one differs.
+The demo types the commands that an owner would type, and compares every byte after each blow.
 """
 
 from __future__ import annotations
@@ -9,184 +8,213 @@ from __future__ import annotations
 import filecmp
 import json
 import os
+import shlex
 import shutil
+import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import time
-from typing import Any
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, TypeVar
 
-TIMEOUTS = {"DFS_DEAD_AFTER": "5", "DFS_SUSPECT_AFTER": "2", "DFS_HEARTBEAT_INTERVAL": "0.5"}
-MIB = 1 << 20
-FILES = {"big.bin": 64 * MIB + 12345, "medium.bin": 9 * MIB, "one-byte": 1, "empty": 0}
-HEAL_TIMEOUT = 90.0
+from dfs.runtime.local_cluster import disk_of
+
+T = TypeVar("T")
+
+DFS = (sys.executable, "-m", "dfs.cli.entry")
+DISKS = ("disk1", "disk2", "disk3", "disk4")
+FILES = {"film.mp4": (64 << 20) + 12345, "photo.jpg": 9 << 20, "note.txt": 1, "empty": 0}
+QUICK = {"DFS_DEAD_AFTER": "5", "DFS_SUSPECT_AFTER": "2", "DFS_HEARTBEAT_INTERVAL": "0.5"}
+TIMEOUT = 120.0  # seconds, for each command and each wait
+POLL = 0.5  # seconds between two looks at the cluster
 
 
 class DemoFailed(Exception):
-    """Something is not as it must be."""
+    """The cluster did not do what the demo has promised."""
 
 
 class Demo:
-    """The story, one step a method."""
+    """The story, with a method for each chapter.  All that it writes is in ``folder``."""
 
-    def __init__(self, folder: str) -> None:
-        self.folder = folder
-        self.cluster = os.path.join(folder, "cluster")
-        self.began = time.monotonic()
-        self.environment = {**TIMEOUTS, **os.environ, "DFS_STATE": os.path.join(folder, "state")}
-        self.environment |= {"XDG_CONFIG_HOME": os.path.join(folder, "config"), "DFS_LOGIN": ""}
-
-    def say(self, text: str) -> None:
-        """One line, with the seconds since the start."""
-        print(f"[{time.monotonic() - self.began:5.1f} s] {text}", flush=True)
-
-    def dfs(self, *words: str) -> str:
-        """Run the command on the demo's cluster; what it printed.  Raises DemoFailed."""
-        command = [sys.executable, "-m", "dfs.cli.main", *words, "--dir", self.cluster]
-        done = subprocess.run(command, env=self.environment, capture_output=True, text=True, check=False, timeout=120)
-        if done.returncode != 0:
-            raise DemoFailed(f"`dfs {' '.join(words)}` ended with {done.returncode}: {done.stderr.strip()}")
-        return done.stdout
-
-    def document(self, *words: str) -> dict[str, Any]:
-        """The same with --json."""
-        found: dict[str, Any] = json.loads(self.dfs(*words, "--json"))
-        return found
-
-    def local(self, name: str) -> str:
-        return os.path.join(self.folder, "files", name)
-
-    def make_files(self) -> None:
-        """Random bytes, so that nothing can be guessed."""
-        os.makedirs(self.local(""))
-        for name, size in FILES.items():
-            with open(self.local(name), "wb") as file:
-                file.write(os.urandom(size))
-
-    def upload(self) -> None:
-        for name in FILES:
-            result = self.document("upload", "--file", self.local(name), "--name", f"demo/{name}")
-            rate = result["size"] / MIB / max(result["seconds"], 0.001)
-            self.say(f"  uploaded demo/{name}: {result['size']} bytes in {result['chunks']} chunks, {rate:.0f} MiB/s")
-
-    def show_files(self) -> None:
-        for line in self.dfs("list", "--prefix", "demo/", "--long").splitlines():
-            self.say(f"  {line}")
-        stat = self.document("stat", "--name", "demo/big.bin")
-        self.say(f"  demo/big.bin has {len(stat['chunks'])} chunks of 4 MiB; the first three lie on")
-        for chunk in stat["chunks"][:3]:
-            nodes = ", ".join(replica["node"] for replica in chunk["replicas"])
-            self.say(f"    chunk {chunk['index']} ({chunk['id'][:12]}...): {nodes}")
-
-    def download_and_compare(self, folder: str) -> None:
-        os.makedirs(os.path.join(self.folder, folder))
-        for name in FILES:
-            out = os.path.join(self.folder, folder, name)
-            self.dfs("download", "--name", f"demo/{name}", "--out", out)
-            if not filecmp.cmp(out, self.local(name), shallow=False):
-                raise DemoFailed(f"demo/{name} CAME BACK DIFFERENT: compare {out} with {self.local(name)}")
-            self.say(f"  demo/{name}: every byte is the same")
-
-    def kill_leader(self) -> str:
-        leader = str(self.document("status")["leader"])
-        self.dfs("cluster", "kill", leader)
-        self.say(f"  killed {leader}, the leader of the metadata cluster, with SIGKILL")
-        return leader
-
-    def kill_chunk_server(self) -> str:
-        """The one with most copies of the big file."""
-        stat = self.document("stat", "--name", "demo/big.bin")
-        held = [replica["node"] for chunk in stat["chunks"] for replica in chunk["replicas"]]
-        victim: str = max(sorted(set(held)), key=held.count)
-        self.dfs("cluster", "kill", victim)
-        self.say(
-            f"  killed {victim} with SIGKILL: {held.count(victim)} copies of demo/big.bin's chunks are gone with it"
-        )
-        return victim
-
-    def copies(self, victim: str) -> list[int]:
-        """Live copies of each chunk that are not on the victim."""
-        counts = []
-        for name in FILES:
-            for chunk in self.document("stat", "--name", f"demo/{name}")["chunks"]:
-                live = [r for r in chunk["replicas"] if r["node"] != victim and r["state"] == "alive"]
-                counts.append(len(live))
-        return counts
-
-    def watch_repair(self, victim: str) -> None:
-        end = time.monotonic() + HEAL_TIMEOUT
-        shown = -1
-        while True:
-            counts = self.copies(victim)
-            short = sum(count < 3 for count in counts)
-            if short != shown:
-                self.say(f"  {len(counts) - short} of {len(counts)} chunks have three live copies")
-                shown = short
-            if not short:
-                return
-            if time.monotonic() > end:
-                raise DemoFailed(f"{short} chunks still have fewer than three live copies after {HEAL_TIMEOUT:.0f} s")
-
-    def wreck_and_undo(self) -> None:
-        before = self.document("snapshot", "create", "demo/", "good")["label"]
-        self.dfs("upload", "--force", "--file", self.local("one-byte"), "--name", "demo/big.bin")
-        self.dfs("rename", "demo/medium.bin", "demo/medium.bin.locked")
-        self.dfs("delete", "demo/one-byte", "demo/empty")
-        for words in (("diff", "demo/", "--from", before), ("undo", "demo/", "--to", before, "--delete", "--yes")):
-            self.say(f"  $ dfs {' '.join(words)}")
-            for line in self.dfs(*words).splitlines():
-                self.say(f"  {line}")
+    def __init__(self, folder: Path) -> None:
+        self._folder, self._began = folder, time.monotonic()
+        self._log = folder / "serve.log"
+        self._server: subprocess.Popen[bytes] | None = None
+        self._problems: set[str] = set()  # those that were shown
+        # The user's own settings and logins might name a real cluster, or a real disk.
+        others = {name: value for name, value in os.environ.items() if not name.startswith(("DFS_", "MINIO_"))}
+        own = {"DFS_STATE": str(folder / "state"), "XDG_CONFIG_HOME": str(folder / "config")}
+        self._environment = others | QUICK | own
 
     def run(self) -> None:
-        """All of it."""
-        self.say("Starting 3 metadata servers and 4 chunk servers, each a twistd process of its own")
-        status = self.document("cluster", "up", "--no-gateway", "-m", "3", "-s", "4")
-        self.say(f"  they run; {status['leader']} was elected leader")
-        self.say("Uploading four files, three copies of each chunk, every copy on disk before it counts")
-        self.make_files()
-        self.upload()
-        self.say("What is there, and where")
-        self.show_files()
-        self.say("Now the bad day: the leader and a chunk server die at once")
-        leader = self.kill_leader()
-        victim = self.kill_chunk_server()
-        self.say("Downloading everything from what is left")
-        self.download_and_compare("after-the-crash")
-        self.say(f"The cluster notices that {victim} is dead after 5 seconds of silence and copies what it lost")
-        self.watch_repair(victim)
-        self.say("Restarting both")
-        self.dfs("cluster", "restart", leader)
-        self.dfs("cluster", "restart", victim)
-        self.say(f"  {leader} and {victim} serve again")
-        self.download_and_compare("after-the-repair")
-        self.say("A worse day: after a snapshot, somebody overwrites, renames and deletes the files")
-        self.wreck_and_undo()
-        self.download_and_compare("after-the-undo")
+        """Raises DemoFailed."""
+        self._start()
+        self._store()
+        self._kill()
+        self._heal(self._lose_disk())
+        self._undo()
+
+    def stop(self) -> None:
+        if self._server is not None:
+            self._server.terminate()
+            self._server.wait()  # `dfs serve` bounds its own stop
+
+    def log(self) -> str:
+        """What `dfs serve` has printed so far."""
+        return self._log.read_text(errors="replace") if self._server else ""
+
+    # ---- the chapters
+
+    def _start(self) -> None:
+        self._chapter("Start dfs on four folders, which stand in for disks. It gets a free port, and short time-outs.")
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            port = probe.getsockname()[1]
+        words = ["serve", "--any-folder", *DISKS]
+        quiet = ["--name", "demo", "--address", "127.0.0.1", "--gateway", str(port), "--https", "off"]
+        _show(f"$ dfs {shlex.join(words)} &")
+        with self._log.open("wb") as log:
+            self._server = subprocess.Popen(
+                [*DFS, *words, *quiet, "--json"], cwd=self._folder, env=self._environment, stdout=log, stderr=log
+            )
+        self._until(lambda: '"urls"' in self.log(), "`dfs serve` did not start")
+        _show(f"S3 and the console are at http://127.0.0.1:{port}.")
+
+    def _store(self) -> None:
+        self._chapter("Store four files. Large ones are cut into shards, of which any two may be lost.")
+        (self._folder / "album").mkdir()
+        for name, size in FILES.items():
+            (self._folder / "album" / name).write_bytes(os.urandom(size))
+        self._type("put", "-r", "album")
+        self._type("ls", "-l", "album/")
+
+    def _kill(self) -> None:
+        self._chapter("Kill all chunk servers and metadata servers at once. `dfs serve` starts them again.")
+        assert self._server is not None
+        storage = _child(self._server.pid, "storage")
+        _show(f"$ kill -9 {storage}")
+        os.kill(storage, signal.SIGKILL)
+        self._fetch("after-the-kill")
+
+    def _lose_disk(self) -> Path:
+        leader = self._until(lambda: self._status()["leader"], "no metadata server leads")
+        servers = self._status()["chunk_servers"]
+        disk = Path(next(each["label"]["path"] for each in servers if each["name"] == disk_of(leader)))
+        self._chapter(f"Destroy {disk.name}, which has a quarter of the shards and the leader of the metadata.")
+        _show(f"$ mv {disk.name} broken && rm -r broken")
+        shutil.rmtree(disk.rename(self._folder / "broken"))
+        self._fetch("without-a-disk")
+        self._watch(lambda status: any(each["state"] == "dead" for each in status["chunk_servers"]))
+        return disk
+
+    def _heal(self, disk: Path) -> None:
+        self._chapter("Put an empty disk in its place. dfs fills it, without a restart or a command.")
+        _show(f"$ mkdir {disk.name}")
+        disk.mkdir()
+        self._watch(lambda status: not status["health"]["problems"])
+        self._type("fsck", "--deep")
+
+    def _undo(self) -> None:
+        self._chapter("Overwrite, rename and delete the files by mistake, and undo that.")
+        self._type("snapshot", "create", "album/", "good")
+        self._type("put", "--force", "album/note.txt", "--name", "album/film.mp4")
+        self._type("mv", "album/photo.jpg", "album/photo.jpg.locked")
+        self._type("rm", "album/note.txt", "album/empty")
+        self._type("undo", "album/", "--to", "good", "--delete", "--yes")
+        self._fetch("after-the-undo")
+
+    # ---- their means
+
+    def _chapter(self, text: str) -> None:
+        print(f"\n[{time.monotonic() - self._began:3.0f} s] {text}", flush=True)
+
+    def _dfs(self, *words: str) -> str:
+        """Run a command, and return its output.  Raises DemoFailed."""
+        done = subprocess.run(
+            [*DFS, *words], cwd=self._folder, env=self._environment, capture_output=True, text=True, timeout=TIMEOUT
+        )
+        if done.returncode:
+            raise DemoFailed(f"`dfs {shlex.join(words)}` ended with {done.returncode}: {done.stdout}{done.stderr}")
+        return done.stdout
+
+    def _type(self, *words: str) -> None:
+        _show(f"$ dfs {shlex.join(words)}")
+        _show(self._dfs(*words))
+
+    def _status(self) -> Any:
+        return json.loads(self._dfs("status", "--json"))
+
+    def _fetch(self, folder: str) -> None:
+        self._type("get", "-r", "album/", folder)
+        same, _, _ = filecmp.cmpfiles(self._folder / "album", self._folder / folder, FILES, shallow=False)
+        if wrong := FILES.keys() - same:
+            raise DemoFailed(f"these files are missing or different: {', '.join(wrong)}")
+        _show("Every byte is the same.")
+
+    def _watch(self, is_over: Callable[[Any], bool]) -> None:
+        """Show what `dfs status` newly says of disks, until ``is_over`` holds for the status."""
+
+        def look() -> bool:
+            status = self._status()
+            for problem in status["health"]["problems"]:
+                line = problem["summary"].replace(f"{self._folder}/", "")
+                if problem["kind"] == "disk" and line not in self._problems:
+                    self._problems.add(line)
+                    _show(f"dfs status: {line}")
+            return is_over(status)
+
+        self._until(look, "`dfs status` did not change as expected")
+
+    def _until(self, condition: Callable[[], T], failure: str) -> T:
+        """The first true result of ``condition``.  Raises DemoFailed."""
+        assert self._server is not None
+        end = time.monotonic() + TIMEOUT
+        while not (result := condition()):
+            with suppress(subprocess.TimeoutExpired):
+                raise DemoFailed(f"`dfs serve` ended with {self._server.wait(POLL)}")
+            if time.monotonic() > end:
+                raise DemoFailed(failure)
+        return result
+
+
+def _show(text: str) -> None:
+    for line in text.splitlines():
+        print(f"        {line}", flush=True)
+
+
+def _child(parent: int, name: str) -> int:
+    """The id of the child process that `ps` shows under this name.  Raises DemoFailed."""
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):  # that process has ended, or is another user's
+            own, _, rest = stat.read_bytes().rpartition(b")")
+            if own.endswith(f"({name}".encode()) and int(rest.split()[1]) == parent:
+                return int(stat.parent.name)
+    raise DemoFailed(f"`dfs serve` has no process named {name}")
 
 
 def main() -> int:
-    """0 if every byte came back."""
-    folder = tempfile.mkdtemp(prefix="dfs-demo-")
+    """Returns 0 if every byte came back."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)  # clean up as after Ctrl-C
+    folder = Path(tempfile.mkdtemp(prefix="dfs-demo-")).resolve()
     demo = Demo(folder)
     try:
         demo.run()
     except (DemoFailed, subprocess.TimeoutExpired) as failure:
-        demo.say(f"THE DEMO FAILED: {failure}")
+        print(f"\nThe log of `dfs serve`:\n{demo.log()}\nTHE DEMO FAILED: {failure}", file=sys.stderr)
         return 1
+    except KeyboardInterrupt:
+        return 130
     finally:
-        if os.path.exists(demo.cluster):
-            demo.say("Stopping the cluster")
-            subprocess.run(
-                [sys.executable, "-m", "dfs.cli.main", "cluster", "down", "--dir", demo.cluster],
-                check=False,
-                stdout=subprocess.DEVNULL,
-            )
-        keep = os.environ.get("DFS_DEMO_KEEP")
-        if keep:
-            demo.say(f"Kept: {folder}")
+        demo.stop()
+        if os.environ.get("DFS_DEMO_KEEP"):
+            print(f"The demo's folder is kept: {folder}")
         else:
-            shutil.rmtree(folder, ignore_errors=True)
-    demo.say("All bytes came back. Start a cluster of your own: .venv/bin/dfs serve ./data")
+            shutil.rmtree(folder)
+    print("\nAll bytes came back, and the demo has stopped its servers. Start your own: .venv/bin/dfs serve ./data")
     return 0
 
 
