@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from dfs.cli.command import Action, Command
-from dfs.cli.parse import EPILOGUE, common, parser_of
+from dfs.cli.flags import common, parser_of
+from dfs.cli.parse import EPILOGUE
 from dfs.cli.table import GROUPS, Row, load
 
 PAGE = Path(__file__).parents[1] / "doc" / "commands.md"

@@ -4,6 +4,7 @@
   :mod:`~dfs.cli.sigterm`: the end of a service that has hardly begun;
 - :mod:`~dfs.cli.table`: which commands there are; :mod:`~dfs.cli.command`: how one is declared;
   :mod:`~dfs.cli.flags`: flags that they share; :mod:`~dfs.cli.parse`: from words to options;
+  :mod:`~dfs.cli.complete`: what the Tab key offers;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
   :mod:`~dfs.cli.confirm`: what they are asked;

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 
-from dfs.cli.command import Parser
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.runtime.paths import check_local
 from dfs.runtime.units import parse_age, parse_duration, parse_size
@@ -144,3 +144,32 @@ def needs_names(example: str = "", flag: str = "name", instead: str = "") -> Cal
             raise UsageError("name a file", f"as in {example or usual}")
 
     return check
+
+
+def common(default: object = argparse.SUPPRESS) -> Parser:
+    """Options that stand before or after the subcommand: the inner ones leave no default behind."""
+    parser = Parser(add_help=False)
+    parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="the metadata servers (DFS_META)")
+    parser.add_argument(
+        "--dir",
+        metavar="DIR",
+        type=local_path,
+        default=default,
+        help="a disk of `dfs serve`, or the folder of `dfs cluster` (default ./dfs-cluster)",
+    )
+    parser.add_argument("--config", metavar="FILE", default=default, help="read settings from this TOML file")
+    parser.add_argument(
+        "--json",
+        action="store_true",
+        default=default if default is argparse.SUPPRESS else False,
+        help="print one JSON document, or one per line for lists",
+    )
+    return parser
+
+
+def parser_of(prog: str, text: str, command: Command) -> Parser:
+    """The parser of one command's flags."""
+    parser = Parser(prog=prog, description=text, parents=[common()])
+    if command.flags is not None:
+        command.flags(parser)
+    return parser

@@ -73,7 +73,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="backslashreplace")  # a name that the terminal's encoding lacks is no failure
     if words[:1] == ["complete"]:
-        from dfs.cli.commands.completion import complete
+        from dfs.cli.complete import complete
 
         return complete(words[1:])
     if not words:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
 
@@ -297,6 +297,15 @@ def _check_sides(options: argparse.Namespace) -> None:
     check_logins(options.target, transfer_options(options), bool(copy), bool(folder) or may_be_one, words)
     if options.action == "run":
         mirror_options(options)
+
+
+def parse_run(words: Sequence[str]) -> argparse.Namespace:
+    """The options of `dfs mirror run` with these words, for a mirror that `dfs serve` runs.  Raises UsageError."""
+    parser = Parser(prog="dfs mirror run", parents=[flags.common(None)])
+    _run_flags(parser)
+    options = parser.parse_args(words, argparse.Namespace(action="run", needs_cluster=False))
+    _check_sides(options)
+    return options
 
 
 MIRROR = (

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from dfs import __version__
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.flags import local_path
+from dfs.cli.flags import common, parser_of
 from dfs.cli.table import ENDINGS, GROUPS, OTHER_COMMANDS, ROWS, Row, load
 
 SUMMARY = "Storage for files that must not be lost. Begin with `dfs serve ./data`."
@@ -16,27 +16,6 @@ EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off ends a se
 
 exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
 7 permission denied, 130 interrupted"""
-
-
-def common(default: object = argparse.SUPPRESS) -> Parser:
-    """Options that stand before or after the subcommand: the inner ones leave no default behind."""
-    parser = Parser(add_help=False)
-    parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="the metadata servers (DFS_META)")
-    parser.add_argument(
-        "--dir",
-        metavar="DIR",
-        type=local_path,
-        default=default,
-        help="a disk of `dfs serve`, or the folder of `dfs cluster` (default ./dfs-cluster)",
-    )
-    parser.add_argument("--config", metavar="FILE", default=default, help="read settings from this TOML file")
-    parser.add_argument(
-        "--json",
-        action="store_true",
-        default=default if default is argparse.SUPPRESS else False,
-        help="print one JSON document, or one per line for lists",
-    )
-    return parser
 
 
 def overview(commands: Iterable[Row | Action]) -> str:
@@ -82,14 +61,6 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
         raise _needs_action(prog, commands, f"there is no command `{prog} {name}`")
     hint = f"did you mean {there[0]}? " if there else ""
     raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help lists them")
-
-
-def parser_of(prog: str, text: str, command: Command) -> Parser:
-    """The parser of one command's flags."""
-    parser = Parser(prog=prog, description=text, parents=[common()])
-    if command.flags is not None:
-        command.flags(parser)
-    return parser
 
 
 def _refuse_off(prog: str, name: str, words: Sequence[str]) -> None:

@@ -1,28 +1,11 @@
-"""`dfs completion bash`, and what the shells ask for it: `dfs complete WORD...`.
-
-Words are commands, flags, their values, and one level of the names in the cluster, as far as it was typed.  Where there
-is nothing to say the shell offers the files of this machine.
-"""
+"""`dfs completion SHELL`: a script that asks :mod:`dfs.cli.complete` at each press of the Tab key."""
 
 from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dfs.cli.command import Action, Command, Parser
-from dfs.cli.parse import common, parser_of
-from dfs.cli.table import ROWS, Row, load
-
-if TYPE_CHECKING:
-    from dfs.client.api import Client
-
-MOST = 200
-"""Names of the cluster that are offered."""
-
-PATIENCE = 1.0
-"""Seconds that a key press waits for the cluster."""
+from dfs.cli.command import Command, Parser
 
 SCRIPTS = {
     "bash": """\
@@ -67,101 +50,11 @@ complete -c dfs -f -a '(__dfs_complete)'
 """,
 }
 
-REMOTE = ("download", "list", "cat", "rename", "copy", "delete", "stat", "head", "tail", "compose")
-"""Commands whose plain names are those of the cluster."""
-
-REMOTE_FLAGS = ("--name", "--prefix", "--to")
-
-
-class Question(NamedTuple):
-    """What may stand at a place: ``words``, or with ``remote`` a name of the cluster that begins as it was typed."""
-
-    words: list[str]
-    remote: bool = False
-
 
 def completion(options: argparse.Namespace) -> int:
     """`dfs completion SHELL`."""
     sys.stdout.write(SCRIPTS[options.shell])
     return 0
-
-
-def question(before: Sequence[str], typed: str) -> Question:
-    """What may follow ``before``, where ``typed`` is the beginning of it.  Pure."""
-    commands: Sequence[Row | Action] = ROWS
-    parser, command, value_of = Parser(add_help=True, parents=[common()]), "", None
-    for word in before:
-        if value_of is not None:
-            value_of = None
-        elif word.startswith("-"):
-            action = parser._option_string_actions.get(word)
-            value_of = action if action is not None and action.nargs != 0 else None
-        elif commands:
-            chosen = next((each for each in commands if word in (each.name, each.short)), None)
-            if chosen is None:
-                return Question([])
-            command, found = command or chosen.name, load(chosen)
-            if isinstance(found, Command):
-                commands, parser = (), parser_of("dfs", chosen.text, found)
-            else:
-                commands = found
-    if value_of is not None:
-        return Question([*(value_of.choices or ())], command in REMOTE and value_of.option_strings[-1] in REMOTE_FLAGS)
-    if typed.startswith("-"):
-        return Question([flag for flag in parser._option_string_actions if flag.startswith("--")])
-    if commands:
-        return Question([each.short or each.name for each in commands])
-    choices = [choice for action in parser._get_positional_actions() for choice in action.choices or ()]
-    return Question(choices, command in REMOTE)
-
-
-def complete(words: Sequence[str]) -> int:
-    """`dfs complete WORD...`: the last word is the one that is being typed; one possible word a line."""
-    *before, typed = [word for word in words if word != "="] or [""]  # bash splits --name=x at its =
-    asked = question(before, typed)
-    found = [word for word in asked.words if word.startswith(typed)]
-    if asked.remote:
-        found += remote_names(before, typed)
-    sys.stdout.write("".join(f"{word}\n" for word in found if word.isprintable()))
-    return 0
-
-
-def remote_names(before: Sequence[str], typed: str) -> list[str]:
-    """Names of the cluster; none where it does not answer at once."""
-    from dfs.cli.connect import meta_addresses, open_client, settings_of
-    from dfs.cli.errors import CommandFailed, UsageError
-    from dfs.cli.run import run_command
-    from dfs.client.errors import DFSError
-    from dfs.runtime.errors import SettingError
-    from dfs.runtime.options import META
-    from dfs.runtime.real import real_runtime
-
-    try:
-        options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
-    except UsageError:
-        return []
-    options.patience, options.needs_cluster = PATIENCE, True
-    found: list[str] = []
-
-    async def ask(reactor: Any) -> int:
-        try:
-            settings = settings_of(options)
-            async with open_client(meta_addresses(options, settings, META), settings, real_runtime(reactor)) as client:
-                await collect(client, typed, found)
-        except (CommandFailed, DFSError, SettingError):
-            return 1
-        return 0
-
-    run_command(ask, False, lambda: None)
-    return found
-
-
-async def collect(client: Client, typed: str, found: list[str]) -> None:
-    """One level of names."""
-    async for entry in client.level(typed):
-        found.append(entry.name)
-        if len(found) == MOST:
-            return
 
 
 def _completion_flags(parser: Parser) -> None:

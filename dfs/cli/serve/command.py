@@ -20,7 +20,6 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
-from dfs.cli.parse import parse
 from dfs.cli.serve import install, invite
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
@@ -111,8 +110,10 @@ def _folder(text: str) -> str:
 
 def _mirror(text: str) -> tuple[str, list[str]]:
     """The name, and the words for `dfs mirror run` with absolute paths."""
+    from dfs.cli.mirror import parse_run  # here, because few machines run a mirror
+
     try:
-        options = parse(["mirror", "run", *(words := shlex.split(text))])
+        options = parse_run(words := shlex.split(text))
     except (UsageError, ValueError) as error:
         raise argparse.ArgumentTypeError(f"{text!r} does not fit `dfs mirror run`: {error}") from None
     for name in ("once", "meta", "dir", "config", "json"):

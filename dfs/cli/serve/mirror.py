@@ -12,9 +12,8 @@ from twisted.logger import Logger
 
 from dfs.cli.connect import key_login, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.mirror import Journal, mirror_options, setup_of
+from dfs.cli.mirror import Journal, mirror_options, parse_run, setup_of
 from dfs.cli.output import Bar, printable
-from dfs.cli.parse import parse
 from dfs.client.logins import Login
 from dfs.client.sync.mirror.run import Runner
 from dfs.runtime.interfaces import Runtime
@@ -27,7 +26,7 @@ class Options:
 
     def parseOptions(self, words: Sequence[str]) -> None:
         self._key_file, self._meta = words[0], tuple(words[1].split(","))
-        self.command = parse(["mirror", "run", *words[2:]])
+        self.command = parse_run(words[2:])
 
     def try_start(self) -> None:
         self.settings = settings_of(self.command)

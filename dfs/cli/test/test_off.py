@@ -4,7 +4,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.command import Command
 from dfs.cli.errors import UsageError
-from dfs.cli.parse import parse, parser_of
+from dfs.cli.flags import parser_of
+from dfs.cli.parse import parse
 from dfs.cli.table import ENDINGS, ROWS, load
 from dfs.cli.test.test_history import HistoryCase
 

@@ -16,8 +16,9 @@ from dfs.cli import run
 from dfs.cli.command import Command
 from dfs.cli.connect import flag
 from dfs.cli.errors import UsageError
+from dfs.cli.flags import parser_of
 from dfs.cli.main import main
-from dfs.cli.parse import parse, parser_of
+from dfs.cli.parse import parse
 from dfs.cli.table import ROWS, load
 from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 

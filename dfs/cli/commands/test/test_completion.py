@@ -8,7 +8,8 @@ import subprocess
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from dfs.cli.commands.completion import MOST, SCRIPTS, collect, question
+from dfs.cli.commands.completion import SCRIPTS
+from dfs.cli.complete import MOST, collect, question
 from dfs.cli.test.fake_cluster import FakeCluster
 
 
