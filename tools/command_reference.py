@@ -15,7 +15,8 @@ from dfs.cli.table import GROUPS, Row, load
 PAGE = Path(__file__).parents[1] / "doc" / "commands.md"
 HEAD = """# Commands
 
-Every command of `dfs`. `dfs COMMAND --help` prints the same. `make docs` generates this page from the code.
+Every command of `dfs`. `dfs --help` lists the everyday ones, `dfs --help all` all of them, and `dfs COMMAND --help`
+prints what this page says of one. `make docs` generates the page from the code.
 """
 
 

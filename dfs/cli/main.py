@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from dfs.cli.command import Command
 from dfs.cli.errors import UsageError
-from dfs.cli.parse import all_commands, parse
+from dfs.cli.parse import parse, short_help
 
 if TYPE_CHECKING:
     from dfs.cli.output import Bar
@@ -77,10 +77,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
         return complete(words[1:])
     if not words:
-        print(f"dfs: name a command\n\n{all_commands()}", file=sys.stderr)
+        print(f"dfs: name a command\n\n{short_help()}", file=sys.stderr)
         return 2
     try:
-        options = parse(words)
+        try:
+            options = parse(words)
+        finally:
+            sys.stdout.flush()  # the help, if that was asked for
+    except OSError as error:
+        from dfs.cli.run import exit_code_of, flush
+
+        failure = exit_code_of(error, "--json" in words)
+        flush()
+        return failure
     except UsageError as error:
         from dfs.cli.output import print_error
 

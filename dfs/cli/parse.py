@@ -9,13 +9,14 @@ from dfs import __version__
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.flags import common, parser_of
-from dfs.cli.table import ENDINGS, GROUPS, OTHER_COMMANDS, ROWS, Row, load
+from dfs.cli.table import ENDINGS, EVERYDAY, GROUPS, OTHER_COMMANDS, ROWS, Row, load
 
 SUMMARY = "Storage for files that must not be lost. Begin with `dfs serve ./data`."
 EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off ends a setting.
 
 exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
 7 permission denied, 130 interrupted"""
+MORE = "`dfs --help all` lists all commands, `dfs COMMAND --help` the flags of one."
 
 
 def overview(commands: Iterable[Row | Action]) -> str:
@@ -24,18 +25,32 @@ def overview(commands: Iterable[Row | Action]) -> str:
     return "\n".join(f"  {names:<17} {text}" for names, text in shown)
 
 
-def all_commands() -> str:
-    """What `dfs` alone prints."""
-    return "\n\n".join(f"{title}:\n{overview(group)}" for title, group in GROUPS.items())
-
-
-def _menu(prog: str, text: str, commands: str, default: object) -> Parser:
-    """A parser for the flags before the name of a command, and that name."""
-    parser = Parser(
-        prog=prog, description=f"{text}\n\n{commands}", parents=[common(default)], usage=f"{prog} [flags] COMMAND ..."
+def short_help() -> str:
+    """What `dfs --help` prints."""
+    texts = {row.short or row.name: row.text for row in ROWS}
+    groups = (
+        "\n".join([f"{title}:", *(f"  {name:<11} {texts[name]}" for name in names.split())])
+        for title, names in EVERYDAY.items()
     )
+    return "\n\n".join([f"usage: dfs [flags] COMMAND ...\n\n{SUMMARY}", *groups, MORE])
+
+
+def _menu(prog: str, text: str, commands: str, default: object, add_help: bool = True) -> Parser:
+    """A parser for the flags before the name of a command, and that name."""
+    usage, description = f"{prog} [flags] COMMAND ...", f"{text}\n\n{commands}"
+    parser = Parser(prog=prog, usage=usage, description=description, parents=[common(default)], add_help=add_help)
     parser.add_argument("words", nargs=argparse.PARSER, help=argparse.SUPPRESS).required = False
     return parser
+
+
+def _top_menu() -> Parser:
+    """The parser of `dfs` itself.  Its help is that of `dfs --help all`."""
+    commands = "\n\n".join(f"{title}:\n{overview(group)}" for title, group in GROUPS.items())
+    top = _menu("dfs", SUMMARY, commands, None, add_help=False)
+    top.epilog = EPILOGUE
+    top.add_argument("-h", "--help", nargs="?", const="", metavar="all", help="list the everyday commands, or all")
+    top.add_argument("-V", "--version", action="version", version=f"dfs {__version__}")
+    return top
 
 
 def _needs_action(prog: str, actions: Iterable[Row | Action], message: str) -> UsageError:
@@ -60,7 +75,9 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
     elif prog != "dfs" and not there:
         raise _needs_action(prog, commands, f"there is no command `{prog} {name}`")
     hint = f"did you mean {there[0]}? " if there else ""
-    raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help lists them")
+    raise UsageError(
+        f"there is no command `{prog} {name}`", f"{hint}{prog} --help{' all' * (prog == 'dfs')} lists them"
+    )
 
 
 def _refuse_off(prog: str, name: str, words: Sequence[str]) -> None:
@@ -71,17 +88,18 @@ def _refuse_off(prog: str, name: str, words: Sequence[str]) -> None:
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     """The options; ``chosen`` is the Command.  Raises UsageError, or SystemExit(0) after --help and --version."""
-    top = _menu("dfs", SUMMARY, all_commands(), None)
-    top.epilog = EPILOGUE
-    top.add_argument("-V", "--version", action="version", version=f"dfs {__version__}")
+    top = _top_menu()
     options = top.parse_args(arguments)
     words = options.__dict__.pop("words") or []
+    if (topic := options.__dict__.pop("help")) is not None:
+        words = ["help", *topic.split(), *words]
     if words[:1] == ["version"]:
         top.parse_args(["--version"])
+    if words in (["help"], ["help", "all"]):
+        print(top.format_help().rstrip() if "all" in words else short_help())
+        top.exit()
     if words[:1] == ["help"]:
         words = [*words[1:], "--help"]
-        if len(words) == 1:
-            top.parse_args(words)
     if not words:
         raise UsageError("name a command", "dfs --help lists them")
     entry = _choose("dfs", words[0], ROWS)

@@ -9,7 +9,7 @@ from dfs.cli.command import Action, Command
 
 
 class Row(NamedTuple):
-    """A command as `dfs --help` lists it.
+    """A command as `dfs --help all` lists it.
 
     :ivar place: ``module:NAME`` below dfs.cli, of a Command or of a tuple of Actions.
     :ivar short: a second name, the one that people type.
@@ -24,7 +24,7 @@ class Row(NamedTuple):
 GROUPS: dict[str, tuple[Row, ...]] = {
     "start and grow": (
         Row("serve", "serve.command:SERVE", "Serve these disks: S3, the web console, and all that they need."),
-        Row("login", "commands.login:LOGIN", "Save a login, sign in with a provider, or print your S3 keys (--s3)."),
+        Row("login", "commands.login:LOGIN", "Save a login, use single sign-on, or print your S3 keys (--s3)."),
         Row("console", "commands.console:CONSOLE", "Open the web console and sign in."),
         Row("status", "commands.status:STATUS", "Show whether the files are safe, and what to do if not."),
         Row("import", "importing:IMPORT", "Move in from MinIO or S3, with versions, settings and users."),
@@ -40,7 +40,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("copy", "files.namespace:RENAME", "Copy files within the cluster. Copies share their bytes.", "cp"),
         Row("rename", "files.namespace:RENAME", "Rename or move files.", "mv"),
         Row("delete", "files.namespace:DELETE", "Delete files.", "rm"),
-        Row("sync", "sync:SYNC", "Give a folder the contents of another, copying only what differs."),
+        Row("sync", "sync:SYNC", "Give a folder the contents of another; copy only what differs."),
         Row("mount", "files.mount:MOUNT", "Mount the cluster as a folder of this machine."),
         Row("append", "files.upload:APPEND", "Append to a stored file without sending its old bytes again."),
         Row("head", "files.ends:HEAD", "Print the first lines of files."),
@@ -107,6 +107,14 @@ GROUPS: dict[str, tuple[Row, ...]] = {
 }
 
 ROWS = tuple(row for group in GROUPS.values() for row in group)
+
+EVERYDAY = {
+    "start and grow": "serve status console login import invite retire notify",
+    "store and fetch files": "put get ls cat cp mv rm sync mount",
+    "undo and back up": "undo trash snapshot mirror",
+    "manage": "user du redundancy fsck",
+}
+"""The commands of `dfs --help`, which fits one screen."""
 
 OTHER_COMMANDS = {
     "umount": "`fusermount3 -u FOLDER`",

@@ -65,6 +65,14 @@ class EntryTests(SynchronousTestCase):
         told = subprocess.run(words, stderr=subprocess.DEVNULL, check=False)
         self.assertEqual(subprocess.run(words, stderr=writer, check=False, timeout=20).returncode, told.returncode)
 
+    def test_help_cannot_be_written(self) -> None:
+        """That is one sentence, not a traceback."""
+        with open("/dev/full", "wb") as full:
+            done = subprocess.run([sys.executable, "-m", "dfs.cli.entry", "-h"], stdout=full, stderr=subprocess.PIPE)
+        self.assertEqual(
+            (done.returncode, done.stderr), (1, b"dfs: cannot write the output: No space left on device\n")
+        )
+
     def test_stand_in(self) -> None:
         """Whoever uses a module whose import was avoided gets the real one."""
         self.assertIs(entry._stand_in("json").loads, json.loads)

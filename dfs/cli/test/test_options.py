@@ -7,7 +7,9 @@ import json
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import redirect_stdout
 from inspect import signature
+from io import StringIO
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -55,6 +57,22 @@ class ParseTests(SynchronousTestCase):
             for command in [found] if isinstance(found, Command) else [action.command for action in found]:
                 self.assertIn("--json", parser_of("dfs", row.text, command).format_help())
                 self.assertLessEqual(set(signature(command.run).parameters), offered, row.name)
+
+    def help(self, *words: str) -> str:
+        with redirect_stdout(StringIO()) as printed:
+            self.assertEqual(self.assertRaises(SystemExit, parse, words).code, 0)
+        return printed.getvalue()
+
+    def test_help(self) -> None:
+        """`dfs --help` fits one screen, `dfs --help all` has every command, and `dfs --help NAME` is about one."""
+        lines = self.help("--help").splitlines()
+        self.assertLessEqual(sum(line.startswith("  ") for line in lines), 25)
+        self.assertLessEqual(len(lines), 40)
+        self.assertEqual([line for line in lines if len(line) >= 80], [])
+        for words in (("--help", "all"), ("help", "all"), ("--json", "-h", "all")):
+            text = self.help(*words)
+            self.assertEqual([row.name for row in ROWS if row.text not in text], [])
+        self.assertEqual(self.help("--help", "node", "drain"), self.help("node", "drain", "--help"))
 
     def test_dashes(self) -> None:
         """A name that begins with a dash is given as `--name=-dash` (S44)."""

@@ -42,7 +42,9 @@ CALLS: dict[str, Callable[[AdminCall], Awaitable[Response]]] = {
     "GET list-service-accounts": keys.list_of_user,
     "GET list-access-keys-bulk": keys.list_of_users,
 }
-SUPPORTED = "it has `mc admin info`, `user`, `policy` and `accesskey`, and `mc quota`; see `dfs --help` for the rest"
+SUPPORTED = (
+    "it has `mc admin info`, `user`, `policy` and `accesskey`, and `mc quota`; see `dfs --help all` for the rest"
+)
 ADMIN_PATH = re.compile(r"/minio/(admin|kms)/v\d+/")
 
 
