@@ -18,6 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -70,18 +71,19 @@ class Demo:
     # ---- the chapters
 
     def _start(self) -> None:
-        self._chapter("Start dfs on four folders, which stand in for disks. It gets a free port, and short time-outs.")
-        with socket.create_server(("127.0.0.1", 0)) as probe:
+        self._chapter("Start dfs on four folders, which stand in for disks. Its time-outs are shortened.")
+        address = str(IPv4Address("127.64.0.0") + os.getpid())  # two demos would race for the ports of one address
+        with socket.create_server((address, 0)) as probe:
             port = probe.getsockname()[1]
         words = ["serve", "--any-folder", *DISKS]
-        quiet = ["--name", "demo", "--address", "127.0.0.1", "--gateway", str(port), "--https", "off"]
+        quiet = ["--name", "demo", "--address", address, "--gateway", str(port), "--https", "off"]
         _show(f"$ dfs {shlex.join(words)} &")
         with self._log.open("wb") as log:
             self._server = subprocess.Popen(
                 [*DFS, *words, *quiet, "--json"], cwd=self._folder, env=self._environment, stdout=log, stderr=log
             )
         self._until(lambda: '"urls"' in self.log(), "`dfs serve` did not start")
-        _show(f"S3 and the console are at http://127.0.0.1:{port}.")
+        _show(f"S3 and the console are at http://{address}:{port}.")
 
     def _store(self) -> None:
         self._chapter("Store four files. Large ones are cut into shards, of which any two may be lost.")
