@@ -21,8 +21,6 @@ from concurrent.futures import ThreadPoolExecutor
 from random import Random
 from typing import Any
 
-from botocore.exceptions import ClientError
-
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.served import is_ready
 from dfs.test.harness import ServeCluster, require
@@ -144,28 +142,11 @@ class Machine(ServeCluster):
         return len(voters) == len(status["meta"]) == 3 and len(disks) == 6 and is_healed
 
 
-def refusals(machine: Machine, keys: tuple[str, str]) -> list[str]:
-    """Why a named policy and temporary keys, which need 0.4.0 on all members, are refused."""
-    done = machine.run_dfs("user", "policy", "readers", "--allow", "bucket-0/:read", "--dir", machine.dir)
-    found = [done.stderr.decode().strip()] if done.returncode else []
-    sts = boto_client(machine.url, keys, service="sts")
-    try:
-        given = sts.assume_role(RoleArn="arn:aws:iam::0:role/any", RoleSessionName="upgrade")["Credentials"]
-    except ClientError as error:
-        return [*found, str(error)]
-    boto_client(machine.url, (given["AccessKeyId"], given["SecretAccessKey"], given["SessionToken"])).list_buckets()
-    return found
-
-
-def check(upgraded: list[Machine], keys: tuple[str, str], version: str) -> None:
-    """Status names the upgraded machines, and new features are refused only while a machine lacks them."""
+def check(upgraded: list[Machine], version: str) -> None:
+    """Status names the upgraded machines."""
     machine, names = upgraded[-1], [each.name for each in upgraded]
     machine.until(lambda: machine.versions().get(version) == names, f"{version} on {names}")
-    refused = refusals(machine, keys)
-    print(machine.dfs("status"), *refused, sep="\n", flush=True)
-    expected = 2 if "0.3.0" in machine.versions() else 0
-    if len(refused) != expected or not all("upgrade" in each for each in refused):
-        raise RuntimeError(f"expected {expected} refusals that advise an upgrade")
+    print(machine.dfs("status"), flush=True)
 
 
 def version_of(wheel: str) -> str:
@@ -202,7 +183,7 @@ def upgrade(machines: list[Machine], wheel: str) -> None:
                 machine.boot()
                 client.gateway = machine.url
                 machine.until(machine.is_whole, "the whole cluster")
-                check(machines[:number], keys, version)
+                check(machines[:number], version)
             work_a_while(3 * ROUNDS)
         finally:
             stop.set()
@@ -214,7 +195,7 @@ def upgrade(machines: list[Machine], wheel: str) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("older", type=os.path.abspath, help="the wheel of a release that has `dfs serve`")
+    parser.add_argument("older", type=os.path.abspath, help="the wheel of the previous release")
     parser.add_argument("newer", type=os.path.abspath, help="the wheel to upgrade to")
     options = parser.parse_args()
     if version_of(options.older) == version_of(options.newer):

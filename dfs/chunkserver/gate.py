@@ -17,7 +17,6 @@ from dfs.protocol.security.keys import KeyRing, Receipt, Spread, same_mac
 from dfs.protocol.short_circuit import Question, proof_of
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
-UNPROTECTED = Protection(False, (), 0, 0)
 """What a leader of a release without users would say."""
 
 

@@ -58,7 +58,6 @@ from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError, InternalError, Unavailable
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import JudgeQuarantined, QuarantineJudged, QuarantineVerdict, ReportDamage, SetAside
-from dfs.protocol.messages.space import SPACE_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role, cluster_id_of
 from dfs.runtime.errors import DeadlineExceeded
@@ -319,8 +318,6 @@ class ChunkServer(Service):
         """Metadata's verdicts on what is set aside.  Raises DFSError."""
         if not status.number:
             raise Unavailable("metadata does not know this node yet")
-        if status.leader_level < SPACE_LEVEL:
-            offers = tuple(evolve(each, was_trimmed=False) for each in offers)
         judged = await self._ask_leader(JudgeQuarantined(status.number, status.who.incarnation, offers))
         if not isinstance(judged, QuarantineJudged) or len(judged.verdicts) != len(offers):
             raise InternalError("the leader gave an unexpected answer about the quarantine")

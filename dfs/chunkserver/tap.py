@@ -24,6 +24,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING, DiskKeys, WrongKey
 from dfs.disk.real import OpenFiles, RealDisk
+from dfs.protocol.connecting.floor import check_upgrade
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
@@ -74,6 +75,9 @@ class Options(DaemonOptions):
             self.check_user(self.config.data, "identity")
         except (RefusedStart, WrongKey, DFSError, DiskError) as error:
             refuse(str(error))
+        config = self.config
+        if self.parent is not None and os.path.exists(f"{config.data}/identity"):  # `dfs serve` checks by itself
+            check_upgrade(RealDisk(), [config.data], cluster_id_of(config.key), config.meta)
 
     def try_start(self) -> None:
         try:

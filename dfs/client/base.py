@@ -36,7 +36,7 @@ from dfs.client.context.local_files import LocalFiles
 from dfs.client.context.login import LoginSearch, with_login
 from dfs.client.context.session import Session
 from dfs.client.context.shared_memory import SharedMemories
-from dfs.client.download.chunk_map import ChunkMap, find_file, is_composed, retry_if_replaced
+from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
@@ -60,7 +60,7 @@ from dfs.disk.interfaces import IDisk, IFilePassing, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import FileNotFound, UnknownRequest
+from dfs.protocol.errors import FileNotFound
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -306,12 +306,11 @@ class BaseClient:
             raise BadRequest(f"{file_id} is not a file id; a file id is a 64-bit number")
         number = None if file_id is None else FileId(file_id)
         if if_version is None:
-            with suppress(UnknownRequest):  # a leader of version 0.1 while a metadata server is down
-                return await self._requests.delete(GetFile(name, number))
-        elif name is None or if_version <= 0:
+            return await self._requests.delete(GetFile(name, number))
+        if name is None or if_version <= 0:
             raise BadRequest("a delete with a condition takes a name and a version, as `dfs stat` shows it")
         return await self._context.mutate(
-            lambda operation: DeleteFile(operation, name, number, if_version or 0), FileInfo, repeatable=False
+            lambda operation: DeleteFile(operation, name, number, if_version), FileInfo, repeatable=False
         )
 
     async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
@@ -467,10 +466,8 @@ class BaseClient:
 
         opened = await open_small(self._requests, GetFile(name, None, properties=True))
         assert opened.info is not None
-        info = first = opened.info
-        if info.properties is None and not callable(out):  # older servers leave them out of that answer
-            info = await find_file(self._context, name)
-        return await retry_if_replaced(self._context, info, fetch, lambda: not written)
+        first = opened.info
+        return await retry_if_replaced(self._context, first, fetch, lambda: not written)
 
     async def open(self, name: str, *, parallel: int = 4, offset: int = 0, length: int | None = None) -> RemoteFile:
         """Open a file for reading.  Raises FileNotFound.

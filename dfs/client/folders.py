@@ -20,7 +20,7 @@ from dfs.client.cors import CorsRule, cors_of, with_cors
 from dfs.client.names import check_name
 from dfs.client.s3_metadata import MAX_BUCKET_TAGS, tags_of, with_tags
 from dfs.protocol import messages as m
-from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, Forbidden, PreconditionFailed, UnknownRequest
+from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, PreconditionFailed
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
@@ -54,12 +54,8 @@ def is_marker(info: FileInfo) -> bool:
 async def remove_emptied(context: Context, folder: str) -> None:
     """See :meth:`Folders.remove_emptied`."""
     if folder and folder == top_folder(folder):
-        removal = partial(m.RemoveFolder, folder=folder)
-        with suppress(FileNotFound, FolderNotEmpty, Forbidden, UnknownRequest):
-            try:
-                await context.mutate(removal, m.Done, repeatable=False)
-            except FolderNotEmpty:  # older servers understand only the first form
-                await context.mutate(partial(removal, leaves_versions=True), m.Done, repeatable=False)
+        with suppress(FileNotFound, FolderNotEmpty, Forbidden):
+            await context.mutate(partial(m.RemoveFolder, folder=folder, leaves_versions=True), m.Done, repeatable=False)
 
 
 async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]:
@@ -134,27 +130,13 @@ class Folders:
 
     async def info(self, folder: str) -> m.FolderInfo:
         """Whether a top folder exists, and its settings."""
-        try:
-            return await self._context.ask(m.GetFolder(under(folder)), m.FolderInfo)
-        except UnknownRequest:  # older servers know only the marker
-            first = next(iter((await self.page(under(folder), delimiter="", limit=1)).files), None)
-            marker = first if first and first.name == under(folder) else None
-            settings = m.FolderSettings((marker.properties if marker else None) or Properties())
-            return m.FolderInfo(first is not None, marker is not None, first.created_ms if first else 0, settings)
+        return await self._context.ask(m.GetFolder(under(folder)), m.FolderInfo)
 
     async def set_properties(self, folder: str, properties: Properties, former: Properties) -> None:
         """Replace the properties of a top folder, which hold a bucket's CORS rules and tags.
 
         Raises FileNotFound, and PreconditionFailed where it has others than ``former``."""
-        name = under(folder)
-        try:
-            await self._change(m.SetFolderProperties, name, properties, former)
-        except UnknownRequest:  # older servers keep them on the marker
-            with suppress(FileExists):
-                await self.make(name)
-            await self._context.mutate(
-                lambda operation: m.SetProperties(operation, name, 0, properties, former), FileInfo, repeatable=False
-            )
+        await self._change(m.SetFolderProperties, under(folder), properties, former)
 
     async def cors(self, folder: str) -> tuple[CorsRule, ...]:
         """The rules that say which web pages may use a bucket.  Raises FileNotFound."""
@@ -277,11 +259,10 @@ class Folders:
         """How each file is stored now.  During a conversion this holds for its first chunk."""
         found = {info.file_id: Scheme.copies(info.replication) for info in files}
         asked = [info.file_id for info in files if info.size > PIECE or (info.size and not info.count)]
-        with suppress(UnknownRequest):  # older servers store only copies
-            for first in range(0, len(asked), MAX_SCHEMES):
-                some = tuple(asked[first : first + MAX_SCHEMES])
-                answer = await self._context.ask(m.GetSchemes(some), m.Schemes)
-                found |= {file_id: scheme for file_id, scheme in zip(some, answer.schemes, strict=True) if scheme}
+        for first in range(0, len(asked), MAX_SCHEMES):
+            some = tuple(asked[first : first + MAX_SCHEMES])
+            answer = await self._context.ask(m.GetSchemes(some), m.Schemes)
+            found |= {file_id: scheme for file_id, scheme in zip(some, answer.schemes, strict=True) if scheme}
         return [found[info.file_id] for info in files]
 
     async def expiry(self, folder: str) -> tuple[ExpiryRule, ...]:

@@ -18,7 +18,7 @@ from dfs.client.concurrency import Gate, at_most, gather
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload_route import upload_any
-from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed, UnknownRequest
+from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
@@ -40,10 +40,8 @@ async def close_queues(reactor: object) -> None:
 
 
 async def store_recipes(requests: SharedRequests, name: str) -> None:
-    """
-    Store the recipes that a file lacks.  Does nothing if the file is plain or gone, or the servers predate recipes.
-    """
-    with suppress(FileNotFound, UnknownRequest):
+    """Store the recipes that a file lacks.  Does nothing if the file is plain or gone."""
+    with suppress(FileNotFound):
         while isinstance(recipe := await requests.context.ask(GetRecipe(name), object), Recipe):
             data = recipe_codec.encode(recipe)
             key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())

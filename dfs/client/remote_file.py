@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import io
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
 from types import TracebackType
 from typing import Any, overload
 
@@ -23,7 +22,7 @@ from dfs.client.download.read import read_chunk
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import get_small, open_small, read_local
-from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.errors import DFSError
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenRange, RangeOpened
 from dfs.protocol.values import PIECE
@@ -146,11 +145,10 @@ class RemoteFile:
         """Look the file up.  If a range is named, the locations of its chunks come in the same answer."""
         start, end = min(offset, NO_END), _end_of(offset, length, NO_END)
         if (offset or length is not None) and requests.context.any_member is None:
-            with suppress(UnknownRequest):  # older servers are asked step by step
-                found = await requests.context.ask(OpenRange(name, start, end - start), RangeOpened)
-                file = cls(requests, found.info, parallel)
-                file._chunks.learn(found.extents)
-                return file
+            found = await requests.context.ask(OpenRange(name, start, end - start), RangeOpened)
+            file = cls(requests, found.info, parallel)
+            file._chunks.learn(found.extents)
+            return file
         opened = await open_small(requests, GetFile(name, None, properties=True))
         assert opened.info is not None
         return cls(requests, opened.info, parallel, opened.chunk)

@@ -12,6 +12,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.startup import check_folder
+from dfs.protocol.connecting.floor import check_upgrade
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.runtime.address import parse_address
@@ -79,6 +80,9 @@ class Options(DaemonOptions):
         config = self.meta_config(settings, RealDisk())
         self.check_user(config.folder, "raft/identity")
         warn_of_open_key(self["key-file"])
+        if self.parent is not None and os.path.exists(f"{config.folder}/raft/identity"):  # `dfs serve` checks by itself
+            others = [address for name, address in config.peers.items() if name != config.node]
+            check_upgrade(RealDisk(), [config.folder], config.cluster_id, others)
         check_folder(config, RealDisk())
         check_port_free(config.listen)
         self["meta_config"] = config

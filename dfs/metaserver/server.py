@@ -8,6 +8,7 @@ it answers nothing more, and ``on_fatal`` is called with a sentence that tells t
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -48,7 +49,7 @@ from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.limits import MAX_SENTENCE
-from dfs.protocol.messages import Done, ReportStop
+from dfs.protocol.messages import Done, ProblemKind, ReportStop
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -163,6 +164,7 @@ class MetaServer(Service):
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
         self._factory.refused_node = service.keys.note_refused
+        self._factory.refused_old = partial(service.refusals.refused, ProblemKind.TOO_OLD)
         self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()

@@ -20,7 +20,6 @@ from dfs.mount.callers import UNKNOWN
 from dfs.mount.files import Files
 from dfs.mount.inodes import Dentry, Inode, Inodes, refusal, serial_of, with_mode
 from dfs.mount.listing import Listing
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room_now
@@ -144,13 +143,7 @@ class Namespace:
         Rename a folder in the cluster.  Raises FolderNotEmpty if the target has files, also when another machine has
         just renamed a folder to it.
         """
-        folders = self._client.folders
-        try:
-            result = await folders.rename(name, target, exclusive=True)
-        except UnknownRequest:  # older servers cannot check and rename in one step
-            with suppress(FileNotFound):
-                await folders.remove(target)
-            result = await folders.rename(name, target)
+        result = await self._client.folders.rename(name, target, exclusive=True)
         if result.left:
             raise DFSError(f"{result.left} files stay in {name!r}: a quota is full or their new names are too long")
 
@@ -259,9 +252,8 @@ class Namespace:
         """Bytes in all and free, for files with the mount's redundancy."""
         servers = [each for each in (await self._client.status()).chunk_servers if each.state == NodeState.ALIVE]
         scheme = Scheme.copies(self._files.options.replication or DEFAULT_COPIES)
-        with suppress(UnknownRequest):  # older servers have no policies
-            policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
-            scheme = policy.scheme if policy and self._files.options.replication is None else scheme
+        policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
+        scheme = policy.scheme if policy and self._files.options.replication is None else scheme
         disks = [(s.address.rpartition(":")[0], s.disk.device if s.disk else s.name, s.free) for s in servers]
         free = room_now(scheme, disks)
         return int(sum(each.used for each in servers) / scheme.overhead) + free, free

@@ -28,7 +28,13 @@ SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
 LEVEL = 6
-"""The highest ``Since`` in this program's messages."""
+"""This program's feature level: the highest ``Since`` in its messages."""
+
+OLDEST_LEVEL = 6
+"""The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
+
+RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0"}
+"""The first release of each level, for messages."""
 
 
 @record

@@ -19,7 +19,7 @@ from twisted.internet.error import ReactorNotRunning
 from twisted.logger import Logger
 from twisted.python import usage
 
-from dfs.runtime.errors import SettingError
+from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.logging import choose_log
 from dfs.runtime.options import LOG_FORMAT, SHARED
 from dfs.runtime.owners import check_owner
@@ -115,6 +115,8 @@ class DaemonOptions(usage.Options):
             super().parseOptions(options)  # type: ignore[no-untyped-call]
         except (usage.UsageError, SettingError) as error:
             raise SystemExit(f"{self.program}: {error}") from None
+        except CommandFailed as failure:
+            raise SystemExit(f"{self.program}: {failure.message}; {failure.hint}") from None
 
     def postOptions(self) -> None:
         """See twisted.python.usage: the values are there."""

@@ -65,11 +65,10 @@ class MetadataDisks:
     def _own(self) -> dict[str, Disk]:
         return {record.name: disk for disk, record in self._machine.in_use() if not record.has_chunks}
 
-    def places(self, disks: Mapping[str, Place], members: Members, is_upgraded: bool) -> dict[str, Place]:
+    def places(self, disks: Mapping[str, Place], members: Members) -> dict[str, Place]:
         """The metadata disks that have a member, or may get one from this machine.
 
         :param disks: the data disks of the cluster.
-        :param is_upgraded: no machine runs a release that would replace such a member.
         """
         machine, found = self._machine, {}
         for member in members.members:
@@ -84,7 +83,7 @@ class MetadataDisks:
                 is_given_up = known.is_replaced or not machine.is_named(known.path)
                 found[name] = evolve(here, is_alive=False, is_leaving=here.is_leaving or is_given_up)
         for name, disk in self._own().items():
-            if name in found or (is_upgraded and self._may_add(name, disk)):
+            if name in found or self._may_add(name, disk):
                 space = disk.contents.space if disk.contents else None
                 fullness = marks_of(space.total).fullness(space.writable) if space else Fullness.ROOMY
                 found[name] = evolve(here, is_alive=disk.is_present and not disk.problem, fullness=fullness)

@@ -18,7 +18,6 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.client.health import Health
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Backups, GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
@@ -129,6 +128,11 @@ class Steward:
         """Whether no leader was seen for so long that its members count as lost."""
         return bool(self._runtime.reactor.seconds() - self._led_at > self._dead_after)
 
+    @property
+    def too_old(self) -> list[str]:
+        """The members that the others refuse because of their version, as of the latest round."""
+        return [each["name"] for each in self.status["meta"] if each.get("too_old")] if self.status else []
+
     def wait_for_leader(self) -> None:
         """Begin the time anew for which the cluster must be without one."""
         self._led_at = self._runtime.reactor.seconds()
@@ -219,20 +223,17 @@ class Steward:
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
-        with suppress(UnknownRequest):  # the leader is not upgraded yet
-            await client.monitor.report_disks(labels.report(machine, self._metadata.too_small))
+        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small))
         is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:
             await self._forget_disks(client, listed, nodes)
-            with suppress(UnknownRequest):
-                backups = await client.backups.state()
+            backups = await client.backups.state()
             scheme = await self._choose_scheme(client, nodes, backups, may_change=is_counted and not is_adding)
         except Unavailable:  # the metadata may be read-only, which ends when its members have moved to disks with room
             scheme, is_busy = await self._choose_scheme(client, nodes, backups, may_change=False), True
         if members.leader == members.node and not is_adding:
-            is_upgraded = any(each.get("label") for each in status["chunk_servers"])  # none is stored before
-            is_busy |= await self._move_members(client, nodes, members, is_upgraded)
+            is_busy |= await self._move_members(client, nodes, members)
         if self._has_grown and not is_busy:
             await self._spread(client, nodes)
         if backups is not None and machine.is_local(members.leader or "") and not is_adding:
@@ -297,13 +298,12 @@ class Steward:
             await client.operator.rebalance(RebalanceAction.START, BALANCE)
         self._has_grown = False
 
-    async def _move_members(
-        self, client: Client, nodes: Mapping[str, NodeInfo], members: Members, is_upgraded: bool
-    ) -> bool:
+    async def _move_members(self, client: Client, nodes: Mapping[str, NodeInfo], members: Members) -> bool:
         """Take the next step if it is this machine's. Returns whether there is one."""
         machine, now = self._machine, self._runtime.reactor.seconds()
         silent = [member.name for member in members.members if not member.alive]
-        self._silent_since = {name: self._silent_since.get(name, now) for name in silent}
+        too_old = self.too_old  # such a member runs, and counts again once it is upgraded
+        self._silent_since = {name: now if name in too_old else self._silent_since.get(name, now) for name in silent}
         seats = [
             plan.Seat(
                 each.name, each.voter, each.caught_up, None if each.alive else now - self._silent_since[each.name]
@@ -314,7 +314,7 @@ class Steward:
         for _, own in machine.in_use():  # a disk that could not register is not one that was forgotten
             if own.has_chunks:
                 places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
-        places |= self._metadata.places(places, members, is_upgraded)
+        places |= self._metadata.places(places, members)
         prepared = {own.name for _, own in machine.in_use() if own.member and own.member_epoch == self._epoch}
         step = plan.next_step(places, seats, self._dead_after, prepared)
         names = frozenset(member.name for member in members.members)

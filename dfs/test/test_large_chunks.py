@@ -118,17 +118,10 @@ class ChoiceTests(Case):
         self.assertEqual(self.stored(self.client.put_local(DATA), "d/path", DATA), CHUNK_SIZE)
 
     def test_older_peers(self):
-        """No large chunks while a chunk server is older, and an older client is not told a field that it refuses."""
+        """An older client is not told a field that it refuses."""
         self.start()
-        roster = self.cluster.leader().program._service.services.roster
-        entry = roster.entry(next(iter(roster.numbers())))
-        level, entry.level = entry.level, policies.LARGE_CHUNKS_LEVEL - 1
-        self.assertEqual(self.advice(), 0)
-        entry.level = level
         self.assertEqual(self.advice(), 8 * MIB)
-        for number in roster.numbers():
-            roster.entry(number).level = level + 1
-        self.patch(policies, "LARGE_CHUNKS_LEVEL", level + 1)
+        self.patch(policies, "LARGE_CHUNKS_LEVEL", policies.LARGE_CHUNKS_LEVEL + 1)
         self.assertEqual(self.advice(), 0)
 
 

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from attrs import evolve, frozen
+from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
@@ -24,7 +24,7 @@ from twisted.python.failure import Failure
 
 from dfs import __version__
 from dfs.chunkserver.clock import ClusterClock
-from dfs.chunkserver.gate import UNPROTECTED, Gate
+from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
@@ -32,7 +32,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
-from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader, Unavailable
+from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     BadPath,
@@ -49,8 +49,7 @@ from dfs.protocol.messages import (
     Registered,
     ReportHealth,
 )
-from dfs.protocol.messages.health import DISK_LEVEL, VERSION_LEVEL, disk_info
-from dfs.protocol.messages.space import SPACE_LEVEL
+from dfs.protocol.messages.health import disk_info
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
 from dfs.raft.survivor import epoch_of
@@ -94,7 +93,6 @@ class NodeStatus:
 
     :ivar number: our node number, 0 while it is not known.
     :ivar term: the highest of the leaders that were heard.
-    :ivar leader_level: the feature level of the leader that was heard last.
     :ivar is_freeing: whether the server is giving space back by itself.
     :ivar streams: counts the transfers in progress.
     :ivar clients: at a moment, how many of them are clients', and the bytes/s of these.
@@ -116,7 +114,7 @@ class NodeStatus:
         self.clients: Callable[[float], tuple[int, int]] = lambda now: (0, 0)
         self.bad_paths: Callable[[], tuple[BadPath, ...]] = tuple
         self.is_freeing: Callable[[], bool] = bool
-        self.term = self.leader_level = 0
+        self.term = 0
         self.heard: float | None = None
         """When a metadata server answered a beat last, seconds of the reactor."""
         self.scrubber: Scrubber | None = None
@@ -131,7 +129,7 @@ class NodeStatus:
         who, space = self.who, await self.store.disk.space()
         return Register(
             who.name, who.address, who.incarnation, who.boot, who.rack, space.total, self._for_uploads(space),
-            self.store.numbers.last, available=space.free,
+            self.store.numbers.last, encrypted=who.encrypted, available=space.free,
         )  # fmt: skip
 
     def _for_uploads(self, space: Space) -> int:
@@ -292,14 +290,12 @@ class Reporter:
         beat, health = await status.beat(), status.health()  # of the same moment: no room without its reason
         if health.trouble:
             await self._report_health(connection, health)
-        if connection.peer.level < SPACE_LEVEL:
-            beat = evolve(beat, available=None, is_freeing=False)
         answer = await connection.call(beat, CALL_TIMEOUT)
-        if not isinstance(answer, HeartbeatAnswer):
+        if not isinstance(answer, HeartbeatAnswer) or answer.protection is None:
             raise Disconnected(f"metadata answered a heartbeat with {type(answer).__name__}")
         status.clock.observe(answer.cluster_time_ms, self._clock.seconds(), answer.leads)
         status.heard = self._clock.seconds()
-        self.leads, protection = answer.leads, answer.protection or UNPROTECTED
+        self.leads, protection = answer.leads, answer.protection
         status.gate.observe(protection, is_current=answer.leads and answer.term >= status.term)
         if answer.register:
             self._registered = False
@@ -310,7 +306,7 @@ class Reporter:
                 status.interval = answer.next_ms / 1000
             if epoch_of(answer.term) > epoch_of(status.term):
                 status.store.ended.forget()
-            status.term, status.leader_level = max(status.term, answer.term), connection.peer.level
+            status.term = max(status.term, answer.term)
             status.store.disk.room.tables = answer.tables
             status.jobs.taken(beat.results)
             status.jobs.accept(answer.jobs)
@@ -319,11 +315,8 @@ class Reporter:
         await self._report_health(connection, health)
         await self._fetch_ring(connection, protection)
 
-    async def _ask_protection(self, connection: IConnection, leads: bool) -> None:
+    async def _ask_protection(self, connection: IConnection) -> None:
         """Ask whether the cluster is protected, which an unregistered server cannot learn from heartbeats."""
-        if not connection.peer.level:
-            self._status.gate.observe(UNPROTECTED, is_current=leads)
-            return
         try:
             protection = await connection.call(GetProtection(), FIRST_INTERVAL)
         except DFSError as error:  # as long as nobody leads
@@ -344,12 +337,6 @@ class Reporter:
 
     async def _report_health(self, connection: IConnection, health: ReportHealth) -> None:
         """Send a health report: at once when a trouble begins or ends, otherwise periodically if it has changed."""
-        if health.bad_paths and not connection.peer.level:
-            health = evolve(health, bad_paths=())
-        if connection.peer.level < VERSION_LEVEL:
-            health = evolve(health, version="")
-        if connection.peer.level < DISK_LEVEL:
-            health = evolve(health, disk=None)
         told, now = self._told, self._clock.seconds()
         if told is not None and (health == told or (_troubles(health) == _troubles(told) and now < self._tell_next)):
             return
@@ -360,21 +347,16 @@ class Reporter:
         """Register; a node that does not lead may not be able to, and is asked again with the next heartbeat."""
         self._status.founding.check(connection)
         try:
-            request = await self._status.register()
-            if connection.peer.level >= DISK_LEVEL:
-                request = evolve(request, encrypted=self._status.who.encrypted)
-            if connection.peer.level < SPACE_LEVEL:
-                request = evolve(request, available=None)
-            answer = await connection.call(request, CALL_TIMEOUT)
+            answer = await connection.call(await self._status.register(), CALL_TIMEOUT)
         except NotLeader:
             self._registered = self._status.number != 0
             if not self._registered:
-                await self._ask_protection(connection, leads=False)
+                await self._ask_protection(connection)
             return
         except DFSError as error:
             if error.advice is Advice.FAIL:
                 raise RegistrationRefused(f"{error.message}; {error.hint}" if error.hint else error.message) from error
-            await self._ask_protection(connection, leads=isinstance(error, Unavailable))
+            await self._ask_protection(connection)
             raise
         if not isinstance(answer, Registered):
             raise Disconnected(f"metadata answered a registration with {type(answer).__name__}")

@@ -87,7 +87,8 @@ class FakeMeta:
             self.results += beat.results
             self.jobs = [job for job in self.jobs if job.job not in [one.job for one in beat.results]]
         jobs = tuple(self.jobs) if beat.node == 1 and self.leads else ()
-        return m.HeartbeatAnswer(self.leads, self.term, NOW_MS, False, False, jobs)
+        unprotected = m.Protection(False, (), 0, 0)
+        return m.HeartbeatAnswer(self.leads, self.term, NOW_MS, False, False, jobs, protection=unprotected)
 
     def put_opened(self, connection: Any, request: object, stream: Any) -> tuple[IBlockSink, Deferred[object]]:
         raise UnknownRequest("not here")

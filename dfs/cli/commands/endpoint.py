@@ -15,7 +15,6 @@ from attrs import frozen
 
 from dfs.client import logins
 from dfs.client.api import Client
-from dfs.protocol.errors import UnknownRequest
 from dfs.runtime.interfaces import Runtime
 
 
@@ -65,8 +64,6 @@ async def find_endpoint(client: Client, runtime: Runtime, known_url: str = "") -
     authority, bundle = f"{base}.authority.pem", f"{base}.bundle.pem" if url.startswith("https:") else ""
     try:
         await runtime.threads.run(_save, await client.monitor.authority(), authority, bundle)
-    except UnknownRequest:  # the servers are of a release without an authority
-        return Endpoint(url)
     except OSError as error:
         print(f"dfs: cannot save the certificate authority in {authority}: {error.strerror}", file=sys.stderr)
         return Endpoint(url)

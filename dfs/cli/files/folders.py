@@ -19,7 +19,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound
 from dfs.client.expiry import describe_filter, older_than, parse_tag, with_expiry, with_ids, without_expiry
 from dfs.client.folders import Folder, under
-from dfs.protocol.errors import Unavailable, UnknownRequest
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Right, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
@@ -89,7 +89,7 @@ async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
         return None
     try:
         return [each async for each in client.folders.usage(folder) if each.files]
-    except (UnknownRequest, Unavailable):  # during an upgrade the sums are not there yet
+    except Unavailable:  # right after an upgrade the sums are not there yet
         return None
 
 

@@ -26,7 +26,6 @@ from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
@@ -87,7 +86,7 @@ async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> 
 async def _top_level(client: Client) -> AsyncIterator[FileInfo | Folder]:
     """With the top folders that hold only versions.  They exist as buckets do, and cannot be removed yet."""
     versioned: deque[str] = deque()
-    with suppress(DFSError):  # older servers have no versions, and the listing below reports any other trouble
+    with suppress(DFSError):  # the listing below reports any trouble
         if not await is_folder(client, "/"):
             versioned += [each.folder async for each in client.folders.usage() if _has_only_versions(each)]
     async for found in named_entries(client, "/", False):
@@ -109,7 +108,7 @@ async def _explain_empty(client: Client, options: argparse.Namespace, name: str,
     if name[0] == "/":
         hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}"
     if not (options.deleted or options.at):
-        with suppress(DFSError):  # older servers have no history
+        with suppress(DFSError):  # the hint is optional, and needs the right to read the past
             if await anext(named_entries(client.at_deletion(), name, False), None):
                 hint = f"{line('ls', '--deleted', name)} shows the deleted files that are kept"
             if not exists and under(name) == top_folder(under(name)) and (await client.folders.info(name)).exists:
@@ -299,12 +298,12 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
 
 async def rename_in_cluster(client: Client, folder: str, target: str, replace: bool, tally: Tally) -> bool:
     """Let the cluster rename a folder; whether all of it is done.  If not, the files are tried one by one, which says
-    what is wrong with each and works with older servers too."""
+    what is wrong with each."""
     if folder.startswith(target) or target.startswith(folder):
         return False
     try:
         done = await client.folders.rename(folder, target, replace, lambda now: tally.reached(now.moved, now.bytes))
-    except (FileNotFound, UnknownRequest):
+    except FileNotFound:
         return False
     tally.reached(done.moved, done.bytes)
     return not done.left

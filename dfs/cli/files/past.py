@@ -120,7 +120,7 @@ async def may_trash_end(client: Client) -> bool:
 async def undoable(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> AsyncIterator[None]:
     """Around a change of a file or folder: ``tally`` gets the line that undoes it, if the cluster can do that."""
     moment = None
-    with suppress(DFSError):  # older servers have no history, and a user may delete without the right to read it
+    with suppress(DFSError):  # a user may delete without the right to read it
         moment = await client.history.moment(name)
     may_end = moment is not None and await may_trash_end(client)
     try:

@@ -26,7 +26,8 @@ from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.sigterm import expect_sigterm
-from dfs.disk.real import memory_file
+from dfs.disk.real import RealDisk, memory_file
+from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
 from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains
 from dfs.runtime.errors import SettingError
@@ -280,6 +281,15 @@ def doors_of(
     return GatewayAddresses(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
 
 
+def _check_other_machines(machine: Machine, recovers: bool) -> None:
+    """Refuse to start beside members that are too old, before a disk is written.  Blocks.  Raises CommandFailed."""
+    others = [address for name, address in machine.notes.members.items() if not machine.is_local(name)]
+    cluster, members = bytes.fromhex(machine.cluster), [*others, *machine.options.hints]
+    if recovers:  # a recovery would take them for lost, and make a second history beside theirs
+        floor.check_members(cluster, members)
+    floor.check_upgrade(RealDisk(), [disk.path for disk, _ in machine.in_use()], cluster, members)
+
+
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     finish = (lambda code: None) if options.install else options.launcher.finish
     try:
@@ -315,6 +325,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         is_there = True
     for disk, _ in machine.in_use():
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
+    if is_there:
+        await runtime.threads.run(_check_other_machines, machine, options.recover)
     if options.recover and (answer := await recover.request(machine, runtime)):
         tell(answer)
         return 0

@@ -26,7 +26,7 @@ from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.test.fake_listing import page_of
 from dfs.client.trees import Trees, relative_path
 from dfs.protocol import messages as m
-from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.errors import DFSError
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId
 from dfs.runtime.options import SHARED
@@ -105,19 +105,20 @@ class FakeClient:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
         self.folders = SimpleNamespace(
-            rename=self._as_older_servers, remove=self._as_older_servers, schemes=self._copies,
+            rename=self._refused, remove=self._refused, schemes=self._copies,
             usage=self.at_deletion, remove_emptied=self._without_settings,
         )  # fmt: skip
-        self.history = SimpleNamespace(moment=self._as_older_servers)
+        self.history = SimpleNamespace(moment=self._refused)
 
-    async def _as_older_servers(self, *arguments: Any) -> None:
-        raise UnknownRequest("this node knows no such message")
+    async def _refused(self, *arguments: Any) -> None:
+        """Folders and their past are not kept here, so the commands go file by file."""
+        raise FileNotFound("there is no such folder")
 
     async def _without_settings(self, folder: str) -> None:
         """These folders have no settings that could end."""
 
     def at_deletion(self) -> None:
-        raise UnknownRequest("this node knows no such message")
+        raise FileNotFound("no past is kept")
 
     async def _copies(self, files: list[m.FileInfo]) -> list[Scheme]:
         return [Scheme.copies(info.replication) for info in files]

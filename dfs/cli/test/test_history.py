@@ -20,8 +20,8 @@ from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
 from dfs.client.trees import Trees
 from dfs.metaserver.tables import history
-from dfs.protocol.errors import FileExists, UnknownRequest
-from dfs.protocol.messages import Right, Survey
+from dfs.protocol.errors import FileExists
+from dfs.protocol.messages import Right
 from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -502,15 +502,3 @@ class PrefixTests(HistoryCase):
         self.dfs("cp q/d r/one")
         self.dfs("cp q/d r/two")
         self.assertEqual(self.dfs("fsck --prefix r/"), "1 file, 1 chunk, 1 B: all whole\n")
-
-    def test_fsck_with_an_older_leader(self):
-        """A leader that cannot survey a prefix gives all files, and the client picks its own."""
-        ask = self.fs._context.ask
-
-        def older(request, *more):
-            if getattr(request, "prefix", "") and isinstance(request, Survey):
-                raise UnknownRequest("as a released server answers")
-            return ask(request, *more)
-
-        self.patch(type(self.fs._context), "ask", staticmethod(older))
-        self.assertEqual(self.dfs("fsck --prefix p/"), "3 files, 3 chunks, 4 B: all whole\n")

@@ -264,7 +264,8 @@ class FilesTests(SynchronousTestCase):
 def view(node: str, role: str, term: int, leader: str | None = None, applied: int = 1) -> m.Status:
     members = tuple(m.MetaMember(f"meta-{n}", f"h:{n}") for n in (1, 2, 3))
     server = m.ChunkServerInfo("chunk-1", "h:9", NodeState.SUSPECT, "r", 1, 2, 3, 4, 5, 6, 7)
-    return m.Status(bytes(16), node, role, leader, term, applied, b"", members, (server,), 5, 6, 7, 8, 9, ("look",))
+    found = m.Status(bytes(16), node, role, leader, term, applied, b"", members, (server,), 5, 6, 7, 8, 9, ("look",))
+    return evolve(found, typed_alarms=(m.Alarm("other", "", "look"),))
 
 
 def shown_status(views: list[m.Status], healing: m.Redundancy | None = None) -> str:

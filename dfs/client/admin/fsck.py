@@ -16,7 +16,7 @@ from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck, on_s
 from dfs.client.admin.status import failed_servers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.context import Context
-from dfs.protocol.errors import FileNotFound, UnknownRequest
+from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListChunks, Status
 from dfs.protocol.values import FileId, NodeState, When
 
@@ -151,7 +151,4 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
 
 async def _file(context: Context, file_id: FileId) -> FileInfo:
     """Finds also a file that only the history keeps."""
-    try:
-        return await context.ask(GetFile(None, file_id, when=When()), FileInfo)
-    except UnknownRequest:
-        return await context.ask(GetFile(None, file_id), FileInfo)
+    return await context.ask(GetFile(None, file_id, when=When()), FileInfo)

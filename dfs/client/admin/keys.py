@@ -17,7 +17,7 @@ from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest, VersionMismatch
+from dfs.protocol.errors import BadRequest, Unavailable, VersionMismatch
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetRing, SpreadRing
 from dfs.protocol.security.keys import KeyRing, key_file_text, new_cluster_key, replace_file
@@ -90,7 +90,7 @@ class Rotation:
             if newer := (await self._ask(GetRing(self._keys.version))).ring:
                 await self._save(Ring.decode(newer))
             ring = self._keys.ring
-            found = await self._ask(SpreadRing(ring.encode() if ring.steps else b""))  # never to an older release
+            found = await self._ask(SpreadRing(ring.encode() if ring.steps else b""))
             if found.outdated:
                 raise VersionMismatch(f"an older release runs on {', '.join(found.outdated)}", hint="upgrade it first")
             late = [holder.name for holder in found.holders if holder.version not in (None, ring.version)]
@@ -104,10 +104,7 @@ class Rotation:
             await deferLater(reactor, POLL)
 
     async def _ask(self, request: object) -> Any:
-        try:
-            return await self._caller.call(request, timeout=10.0, patience=self._patience)
-        except UnknownRequest as error:
-            raise VersionMismatch("a metadata server is of an older release", hint="upgrade it first") from error
+        return await self._caller.call(request, timeout=10.0, patience=self._patience)
 
     async def _save(self, ring: Ring) -> None:
         if ring == self._keys.ring:

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any
-
-from attrs import evolve
 
 from dfs.client.context import Context
 from dfs.client.folders import under
@@ -15,7 +12,7 @@ from dfs.client.history import milliseconds
 from dfs.client.names import check_name
 from dfs.client.results import MirrorStatus
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound, UnknownRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 
 ALARM_AFTER = 900.0
 
@@ -77,10 +74,6 @@ class MirrorRecords:
         self, mirror: m.Mirror, runner: int, step: m.MirrorStep, report: m.MirrorReport | None = None
     ) -> m.Mirror:
         """For `dfs mirror run`: begin or finish a round.  Raises PreconditionFailed if another process took over."""
-        if report is not None and report.keeps_past is not None:
-            with suppress(BadRequest, UnknownRequest):  # older servers refuse the field; any other refusal comes again
-                return await self._change(m.MoveMirror, mirror.name, mirror.folder, runner, step, report)
-            report = evolve(report, keeps_past=None)
         return await self._change(m.MoveMirror, mirror.name, mirror.folder, runner, step, report)
 
     async def finish_round(self, prefix: str) -> None:

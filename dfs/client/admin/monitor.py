@@ -225,7 +225,7 @@ class Monitor:
         try:
             await deadline(Deferred.fromCoroutine(question), TIMEOUT, self._context.runtime.reactor)
         except (DFSError, DeadlineExceeded):
-            return  # it is away or of an older version: its series are missing, which is how Prometheus says so
+            return  # it is away: its series are missing, which is how Prometheus says so
 
     async def _ask_member(self, member: dict[str, Any]) -> MetaMetrics:
         context = self._context

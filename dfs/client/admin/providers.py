@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import Iterable
-from contextlib import suppress
 
 from dfs.client.admin.users import issued
 from dfs.client.context import Context
 from dfs.client.errors import BadName, FileNotFound
 from dfs.client.names import check_length
 from dfs.protocol import messages as m
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES
 from dfs.protocol.messages.sign_on import (
     MAX_AUTHORITY,
@@ -84,9 +82,7 @@ class Providers:
 
     async def registrations(self) -> tuple[m.Registration, ...]:
         """For gateways: the providers with their secrets."""
-        with suppress(UnknownRequest):  # older servers have none
-            return (await self._context.ask(m.ListProviders(), m.Registrations)).registrations
-        return ()
+        return (await self._context.ask(m.ListProviders(), m.Registrations)).registrations
 
     async def admit(self, provider: m.Provider, person: m.Person, wish: m.KeyWish | None = None) -> Login:
         """For gateways: a temporary key for a person whose token was checked.  Without a wish it is a sign-in."""

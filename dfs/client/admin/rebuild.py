@@ -31,7 +31,7 @@ from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Advice, BadRequest, FileNotFound, UnknownRequest
+from dfs.protocol.errors import Advice, BadRequest, FileNotFound
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.limits import MAX_RECOVERED
 from dfs.protocol.messages import (
@@ -479,7 +479,7 @@ class Rebuild:
         has made newer ones.
         """
         if candidate.whole and not candidate.rival and not self._settings.dry_run:
-            with suppress(FileExists, FileNotFound, BadRequest, UnknownRequest):
+            with suppress(FileExists, FileNotFound, BadRequest):
                 await self._record(metadata, candidate, candidate.name)
 
     async def _recover_some(self, metadata: LeaderCaller, names: Names, batch: Sequence[Candidate]) -> None:

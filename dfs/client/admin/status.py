@@ -20,12 +20,11 @@ from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.client.health.advice import START_SERVE
-from dfs.client.health.layout import disk_versions
 from dfs.client.health.words import in_order
 from dfs.client.results import MirrorStatus
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import InternalError, UnknownRequest
+from dfs.protocol.errors import InternalError, VersionMismatch
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     Access,
@@ -44,7 +43,6 @@ from dfs.protocol.messages import (
     Redundancy,
     Status,
 )
-from dfs.protocol.messages.health import VERSION_OF_LEVEL
 from dfs.protocol.redundancy import safe_scheme
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
@@ -61,12 +59,7 @@ GRACE = 0.5  # seconds that the others have once one has answered
 
 
 async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None) -> Answer:
-    """
-    Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError if no answer comes
-    in time.
-
-    Raises DFSError if it gives none in time.
-    """
+    """Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError."""
     if via is not None and not isinstance(via, Login):
         return cast(Answer, await cancellable(Deferred.fromCoroutine(via.call_member(address, request, TIMEOUT))))
     identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), via)
@@ -79,8 +72,6 @@ async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer
         answer = await cancellable(connection.call(request, TIMEOUT))
     finally:
         connection.close()
-    if isinstance(answer, Status) and not answer.version:
-        answer = evolve(answer, version=VERSION_OF_LEVEL.get(connection.peer.level, ""))
     if not isinstance(answer, kind):
         raise InternalError(f"{address} answers with {type(answer).__name__}")
     return answer
@@ -90,7 +81,7 @@ async def ask_all(
     runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None, via: Via = None
 ) -> list[Status]:
     """The views of those that answer: all are asked at once, then the members that they name and nobody asked;
-    stragglers are not waited for long.  Raises Unavailable if none answers.
+    stragglers are not waited for long.  Raises Unavailable if none answers, or the reason of a refusal.
 
     :param problems: takes by address why a node gave no answer.
     """
@@ -121,6 +112,8 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
             refusals.append(error)
         except DFSError as error:
             problems[address] = error.message
+            if isinstance(error, VersionMismatch):
+                refusals.append(error)
             return
         if not enough.called:
             enough.callback(None)
@@ -175,7 +168,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
     leader, best = leader_of(views), best_view(views)
     by_name = {view.node: view for view in views}
     labels = {label.name: label for label in best.labels}
-    versions = disk_versions(best, views)
+    too_old = {alarm.subject for alarm in best.typed_alarms if alarm.kind == ProblemKind.TOO_OLD}
     meta = []
     for member in best.members:
         view = by_name.get(member.name)
@@ -190,6 +183,8 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
         entry["version"] = view.version or None if view is not None else None
         if view is None and member.address in problems:
             entry["problem"] = problems[member.address]
+        if member.name in too_old:
+            entry["too_old"] = True
         meta.append(entry)
     return {
         "cluster_id": best.cluster_id.hex(),
@@ -211,7 +206,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
                 "scrub": {"done": server.scrubbed, "total": server.to_scrub},
                 "disk": _disk(server.disk),
                 "label": _label(labels.get(server.name)),
-                "version": versions.get(server.name),
+                "version": server.version or None,
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],
@@ -232,9 +227,7 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
 
 
 def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
-    """
-    A disk's entry in the status document.  None if the server has not reported its disk, or is of an older release.
-    """
+    """A disk's entry in the status document.  None if the server has not reported its disk."""
     if disk is None:
         return None
     state = disk.state.name.lower().replace("_", "-")
@@ -268,14 +261,8 @@ def disk_state(server: Mapping[str, Any]) -> str:
 def alarms_of(views: Sequence[Status]) -> tuple[Alarm, ...]:
     """All alarms of the best view, plus each other member's alarms about itself."""
     best = best_view(views)
-    own = (alarm for view in views if view is not best for alarm in _alarms(view) if alarm.subject == view.node)
-    return (*_alarms(best), *own)
-
-
-def _alarms(view: Status) -> Sequence[Alarm]:
-    """An older server sends only sentences, and begins those about itself with its name."""
-    subjects = ((view.node if each.startswith(f"{view.node}: ") else "", each) for each in view.alarms)
-    return view.typed_alarms or [Alarm(ProblemKind.OTHER, subject, sentence) for subject, sentence in subjects]
+    own = (alarm for view in views if view is not best for alarm in view.typed_alarms if alarm.subject == view.node)
+    return (*best.typed_alarms, *own)
 
 
 def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, Any]:
@@ -358,14 +345,12 @@ async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
         views = await ask_all(runtime, addresses, silences, via)
     found = Look(tuple(views), silences)
     leader = found.leader_address
-    try:
+    with suppress(DFSError):  # the member went away
         access = await ask(runtime, leader or _address(views, views[0].node) or addresses[0], GetAccess(), Access, via)
         found = evolve(found, is_protected=access.protected, access=access)
-    except DFSError as error:
-        found = evolve(found, is_protected=False if isinstance(error, UnknownRequest) else None)
     if leader is None:
         return found
-    with suppress(DFSError):  # it ceased to lead, is of an older version, or tells only administrators
+    with suppress(DFSError):  # it ceased to lead, or tells only administrators
         found = evolve(found, redundancy=await ask(runtime, leader, GetRedundancy(), Redundancy, via))
         found = evolve(found, coding=await ask(runtime, leader, GetCoding(), Coding, via))
     with suppress(DFSError):

@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator, Callable, Container, Mapping
 from attrs import evolve, frozen
 
 from dfs.client.context import Context
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode, SurveyPage
 from dfs.protocol.redundancy import Scheme, piece_length
 from dfs.protocol.values import NodeState
@@ -73,7 +72,7 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
     held: Part | None = None
     seen: set[int] = set()
     current, shown = -1, False
-    async for page, is_filtered in _pages(context, prefix):
+    async for page in _pages(context, prefix):
         nodes.update({node.number: node for node in page.nodes})
         for file in page.files:
             file_id = file.info.file_id
@@ -82,22 +81,16 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
                 yield evolve(held, last=not goes_on)
                 held = None
             if not goes_on:
-                current, shown = file_id, file_id not in seen if is_filtered else file.info.name.startswith(prefix)
+                current, shown = file_id, file_id not in seen
                 seen = seen if len(seen) < MOST_SEEN else set()
-                seen.update([file_id] if is_filtered else [])
+                seen.update([file_id] if prefix else [])
             if shown:
                 held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past, is_shared=file.is_shared)
     if held is not None:
         yield evolve(held, last=True)
 
 
-async def _pages(context: Context, prefix: str) -> AsyncIterator[tuple[SurveyPage, bool]]:
-    """Yield each survey page, and whether the server filtered it by the prefix.  Older servers return all files."""
-    try:
-        page = await context.ask(Survey(b"", ROWS, prefix), SurveyPage)
-    except UnknownRequest:
-        page, prefix = await context.ask(Survey(b"", ROWS), SurveyPage), ""
-    yield page, bool(prefix)
+async def _pages(context: Context, prefix: str) -> AsyncIterator[SurveyPage]:
+    yield (page := await context.ask(Survey(b"", ROWS, prefix), SurveyPage))
     while page.next:
-        page = await context.ask(Survey(page.next, ROWS, prefix), SurveyPage)
-        yield page, bool(prefix)
+        yield (page := await context.ask(Survey(page.next, ROWS, prefix), SurveyPage))

@@ -17,7 +17,6 @@ from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFai
 from dfs.client.iam.policies import action_names, combined, exact_policy
 from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, policy_of_key
@@ -25,7 +24,7 @@ from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.security import session_tokens
-from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token, key_number
+from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token
 from dfs.protocol.security.logins import access_key_id as id_of
 
 SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
@@ -270,9 +269,8 @@ class Users:
     async def policies(self) -> builtins.list[m.NamedPolicy]:
         """All named policies by name, with the built-in ones."""
         found: builtins.list[m.NamedPolicy] = []
-        with suppress(UnknownRequest):  # older servers have none
-            while page := await self._policies(found[-1].name if found else ""):
-                found += page
+        while page := await self._policies(found[-1].name if found else ""):
+            found += page
         return [policy for policy in found if m.is_policy_name(policy.name)]
 
     async def policy(self, name: str) -> m.NamedPolicy:
@@ -323,12 +321,11 @@ class Users:
         """What anyone may do through a gateway without a key, in the top folders that this user may list."""
         found: builtins.list[Rule] = []
         start = ""
-        with suppress(UnknownRequest):  # older servers have nothing public
-            while True:
-                page = await self._context.ask(m.ListPublic(start), m.PublicPage)
-                found += page.rules
-                if not (start := page.next):
-                    break
+        while True:
+            page = await self._context.ask(m.ListPublic(start), m.PublicPage)
+            found += page.rules
+            if not (start := page.next):
+                break
         return found
 
     async def set_public(self, prefix: str, rights: int) -> None:
@@ -377,11 +374,7 @@ class Users:
             else:
                 number, token = key_and_token(access_key_id)
                 request = m.GetSigningKey(number, day, region, service, token)
-            try:
-                answer = await self._context.ask(request, m.SigningKey)
-            except UnknownRequest:
-                key_number(access_key_id)  # older servers have no chosen keys, so this one is not known
-                raise
+            answer = await self._context.ask(request, m.SigningKey)
             given, key = id_of(answer.number) if answer.number else access_key_id, answer.key
             if len(self._signing_keys) >= MAX_SIGNING_KEYS:
                 self._signing_keys.clear()

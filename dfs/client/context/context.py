@@ -38,10 +38,7 @@ from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkServerInfo,
-    CreateUpload,
-    CreateUploads,
     GetFile,
-    ListChunks,
     ListFiles,
     ListNodes,
     NodePage,
@@ -102,30 +99,6 @@ RECENT = 3.0
 """Seconds after which a reason that was not noted again is past: pauses between tries are shorter."""
 
 
-UPGRADING = 60.0
-"""Seconds after which servers that were older are asked again for what is newer."""
-
-
-@define
-class Older:
-    """What this cluster's servers were found not to know, and until when that is believed."""
-
-    without_properties: float = 0.0
-
-
-def without_properties(request: object) -> object:
-    """A copy of the request without properties, which version 0.1 does not know."""
-    if isinstance(request, GetFile | ListFiles):
-        return evolve(request, properties=False)
-    if isinstance(request, OpenFiles):
-        return evolve(request, files=tuple(evolve(file, properties=False) for file in request.files))
-    if isinstance(request, CreateUpload):
-        return evolve(request, properties=None)
-    if isinstance(request, CreateUploads):
-        return evolve(request, uploads=tuple(evolve(upload, properties=None) for upload in request.uploads))
-    return request
-
-
 def in_the_past(request: object, when: When) -> object:
     """A copy of the request that reads at the moment ``when``.  Raises Forbidden if the request is a change."""
     if isinstance(request, GetFile | ListFiles | OpenRange):
@@ -178,7 +151,6 @@ class Context:
     coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
-    _older: Older = field(factory=Older)
 
     @coders.default
     def _coders(self) -> Semaphore:
@@ -206,14 +178,10 @@ class Context:
 
     def read(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
         """Like :meth:`ask`, for GetFile, ListChunks and ListFiles.  With ``any_member`` a follower may answer."""
-        if isinstance(request, ListChunks) and request.shown_by and self.search.login is None:
-            request = evolve(request, shown_by=None)  # only rights need it, and older servers do not know it
         return self._ask(request, answer, self.any_member)
 
     def ask(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
-        """Metadata's answer, which is of this class.  Raises what metadata says, Unavailable after ``patience``.
-
-        Properties are left out where the servers are older than them: files matter more."""
+        """Metadata's answer, which is of this class.  Raises what metadata says, Unavailable after ``patience``."""
         return self._ask(request, answer, None)
 
     async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
@@ -221,21 +189,12 @@ class Context:
             await self.log_in()
         if self.when is not None:
             request = in_the_past(request, self.when)
-        if self.runtime.reactor.seconds() < self._older.without_properties:
-            request = without_properties(request)
         try:
             if any_member is not None:
                 found = await any_member.ask(request, self.patience)
             else:
                 found = await cancellable(self.caller.call(request, patience=self.patience))
-        except (MalformedMessage, UnknownRequest) as error:
-            plain = without_properties(request)
-            if plain != request:
-                older = await self._ask(plain, answer, any_member)  # it raises if another field was the reason
-                self._older.without_properties = self.runtime.reactor.seconds() + UPGRADING
-                return older
-            if isinstance(error, UnknownRequest):
-                raise
+        except MalformedMessage as error:
             raise UnknownRequest(  # our bytes are sound, so the reader is older than a field in them
                 "the metadata servers are of an older version, which does not know this request", "upgrade them first"
             ) from error

@@ -7,7 +7,6 @@ from attrs import define, evolve
 from dfs.client import logins
 from dfs.client.concurrency import cancellable
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetAccess, Status
 from dfs.protocol.security.credentials import Credential
@@ -66,8 +65,6 @@ class LoginSearch:
         self.probe = probe = LeaderCaller(runtime, caller.identity, caller.addresses)
         try:
             await cancellable(probe.call(GetAccess(), patience=patience, anyone=True))
-        except UnknownRequest:
-            return probe.cluster  # a server of a version without users names it in Hello all the same
         finally:
             self.probe = None
             probe.stop()  # type: ignore[unused-awaitable]

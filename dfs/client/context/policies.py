@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from dfs.client.concurrency import locked
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FolderPolicy, GetPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
@@ -54,10 +53,7 @@ class Policies:
     async def _look_up(self, folder: str) -> FolderPolicy:
         until, answer = self._known.get(folder, (-1.0, NONE))
         if until < self._seconds():
-            try:
-                answer = await self._ask(GetPolicy(folder), FolderPolicy)
-            except UnknownRequest:  # older servers have no policies
-                answer = NONE
+            answer = await self._ask(GetPolicy(folder), FolderPolicy)
             if len(self._known) >= MOST:
                 self.forget()
             self._known[folder] = self._seconds() + FRESH, answer

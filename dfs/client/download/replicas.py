@@ -84,8 +84,7 @@ async def open_replica(context: Context, wanted: ChunkRange, destination: Destin
     connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
     try:
         sink = ChunkSink(context.runtime.threads, destination, wanted.expected_of(replica.node))
-        grant = chunk.grant if chunk.grant and connection.peer.level else None  # older releases know none
-        request = GetChunk(wanted.file_id, chunk.index, chunk.generation, wanted.offset, wanted.length, grant)
+        request = GetChunk(wanted.file_id, chunk.index, chunk.generation, wanted.offset, wanted.length, chunk.grant)
         head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
         sink.attach(stream)
         if not isinstance(head, ChunkHead):

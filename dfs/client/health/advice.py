@@ -284,6 +284,11 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
     return [Advice("Or go on without it.", "The other disks hold all that it held.", commands)]
 
 
+def upgrade(where: str) -> Advice:
+    """For servers that are refused as too old."""
+    return Advice(f"Upgrade dfs on {where}, and restart it.", "Keep the disks as they are: they count again then.")
+
+
 def announce_maintenance(disks: Sequence[Disk]) -> Advice:
     commands = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
     return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", commands)

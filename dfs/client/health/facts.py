@@ -14,8 +14,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 
 @frozen
 class Facts:
-    """A field is None or empty if the leader did not tell it: it is away or of an older release, or the login is no
-    admin's.
+    """A field is None or empty if the leader did not tell it: it is away, or the login is no admin's.
 
     :ivar leader: the member that answered as the leader.
     :ivar followed: the leader that the others follow, if it did not answer.

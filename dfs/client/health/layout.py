@@ -282,8 +282,7 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     """
     starter, labels = _starter(best), {label.name: label for label in best.labels}
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
-    versions = disk_versions(best, views)
-    disks = tuple(_disk(each, labels.get(each.name), starter, versions.get(each.name, "")) for each in servers)
+    disks = tuple(_disk(each, labels.get(each.name), starter) for each in servers)
     moved = _new_hosts(disks)
     disks = tuple(evolve(disk, address=_at(moved.get(disk.name), disk.address)) for disk in disks)
     answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
@@ -326,11 +325,6 @@ def _at(host: str | None, address: str) -> str:
     return f"{host}:{address.rpartition(':')[2]}" if host else address
 
 
-def disk_versions(best: Status, views: Sequence[Status]) -> dict[str, str]:
-    """The known versions of the chunk servers, by name.  A leader before 0.4.0 tells none, but its followers may."""
-    return {each.name: each.version for view in (*views, best) for each in view.chunk_servers if each.version}
-
-
 def _share(server: ChunkServerInfo, member: MetaMember, own: DiskInfo | None) -> bool:
     """Whether both lie on one file system, as `--any-folder` allows."""
     is_near = host_of(server.address) == host_of(member.address)
@@ -341,7 +335,7 @@ def _starter(status: Status) -> Starter:
     return Starter.SERVE if any(disk_of(member.name) for member in status.members) else Starter.OPERATOR
 
 
-def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter, version: str) -> Disk:
+def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) -> Disk:
     info = server.disk
     folder = info.folder if info else ""
     return Disk(
@@ -364,5 +358,5 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter, ve
         is_rotational=label is not None and label.is_rotational,
         machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
-        version=version,
+        version=server.version,
     )

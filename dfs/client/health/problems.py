@@ -7,7 +7,7 @@ its problem explains, and only the alarms that are left become problems of their
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from dfs.client.health import advice
 from dfs.client.health.answer import Problem, Room, Tone
@@ -15,7 +15,7 @@ from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
-from dfs.client.health.words import DAY, HOUR, count, joined, rounded, sentence_of, without_figures
+from dfs.client.health.words import DAY, HOUR, count, joined, listed, rounded, sentence_of
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy
 from dfs.protocol.messages import ProblemKind as Kind
@@ -48,12 +48,14 @@ class _Finder:
         self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
         self._alarms = {_identity(alarm): alarm.sentence for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
+        self._too_old = {alarm.subject for alarm in facts.alarms if alarm.kind == Kind.TOO_OLD}
         self._loss = _loss(facts, can_read)
 
     def all(self) -> list[Problem]:
+        too_old = [*self._refused_as_too_old()]
         if self._facts.leader is None:
-            return [self._no_leader(), *self._other_alarms()]
-        hardware = [*self._machines_and_disks(), *self._members()]
+            return [*too_old, self._no_leader(), *self._other_alarms()]
+        hardware = [*too_old, *self._machines_and_disks(), *self._members()]
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)
         found = [*self._unreadable(), *space, *hardware, *self._trash(), *self._stuck(is_explained)]
@@ -68,6 +70,30 @@ class _Finder:
         for member in members:
             self._take(member.name, *OF_A_MEMBER)
         self._silent = [member for member in self._silent if member not in members]
+
+    def _is_too_old(self, server: Disk | Member) -> bool:
+        return server.name in self._too_old
+
+    def _where(self, servers: Iterable[Disk | Member]) -> str:
+        """Their machines under `dfs serve`, and else their names."""
+        layout = self._layout
+        names = (layout.machine_name(each.host) if layout.starter is Starter.SERVE else each.name for each in servers)
+        return listed(list(dict.fromkeys(names)))
+
+    def _refused_as_too_old(self) -> Iterator[Problem]:
+        """These servers run, so nobody is advised to replace them or to go on without them."""
+        layout = self._layout
+        disks, members = list(filter(self._is_too_old, layout.disks)), list(filter(self._is_too_old, layout.members))
+        servers: list[Disk | Member] = [*disks, *members]
+        if not servers:
+            return
+        self._take_members(members)
+        for server in servers:
+            self._take(server.name, Kind.TOO_OLD, Kind.DISK)
+        where = self._where(servers)
+        summary = f"dfs is too old on {where}, so the other servers refuse to work with it."
+        effect, todo = NOT_SERVED if self._facts.leader is None else self._loss, (advice.upgrade(where),)
+        yield Problem(Kind.TOO_OLD, "", Tone.MISSING, summary, effect, todo, tuple(disk.name for disk in disks))
 
     # ---- the metadata
 
@@ -89,6 +115,8 @@ class _Finder:
             summary += ", and there is no leader."
         disks = tuple(member.disk for member in self._silent if member.disk)
         todo = [advice.free_members(full, layout)] if full else advice.regain_majority(layout)
+        if too_old := list(filter(self._is_too_old, layout.members)):  # a recovery would leave them a second history
+            todo = [advice.upgrade(self._where(too_old))]
         return Problem(Kind.NO_LEADER, "", Tone.MISSING, summary, NOT_SERVED, tuple(todo), disks)
 
     def _place(self, member: Member) -> str:
@@ -110,11 +138,13 @@ class _Finder:
 
     def _machines_and_disks(self) -> Iterator[Problem]:
         layout = self._layout
-        for host, disks in layout.machines.items():
+        for host, all_disks in layout.machines.items():
             members = [member for member in layout.members if member.host == host]
+            disks = [disk for disk in all_disks if not self._is_too_old(disk)]
             is_more_than_a_disk = layout.starter is Starter.SERVE or len(disks) + len(members) > 1
             has_lasted = bool(members) or any(disk.is_lost for disk in disks)
-            if len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and layout.is_down(host):
+            is_down = layout.is_down(host) and disks == all_disks and not any(map(self._is_too_old, members))
+            if len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and is_down:
                 yield self._machine(host, disks, members)
             else:
                 yield from filter(None, map(self._disk, disks))
@@ -260,9 +290,7 @@ class _Finder:
 
 
 def _identity(alarm: Alarm) -> tuple[Kind, str]:
-    """An older server sends only a sentence, and a newer one may send a kind that this release does not know."""
-    if alarm.kind == Kind.OTHER:
-        return Kind.OTHER, without_figures(alarm.sentence)
+    """A newer server may send a kind that this release does not know."""
     try:
         return Kind(alarm.kind), alarm.subject
     except ValueError:

@@ -15,7 +15,9 @@ from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
-NEWS = (Kind.NO_LEADER, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING)
+NEWS = (
+    Kind.NO_LEADER, Kind.TOO_OLD, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING
+)  # fmt: skip
 """The problems that matter more to an owner than what the files survive."""
 
 LESS_SAFE = "Some files are less safe than they should be."

@@ -13,13 +13,11 @@ from functools import partial
 from typing import TypeVar
 from weakref import proxy
 
-from attrs import evolve
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
-from dfs.client.context.context import UPGRADING
 from dfs.client.context.patience import Patience
 from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
@@ -40,7 +38,6 @@ from dfs.protocol.errors import (
     ReplicaCorrupt,
     ReplicaNotFound,
     StaleGeneration,
-    UnknownRequest,
 )
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.protocol.limits import MAX_BATCH, MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER
@@ -147,7 +144,6 @@ class SharedRequests:
         )  # fmt: skip
         self._under_way = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
-        self._older_until = {False: 0.0, True: 0.0}  # the leader does not know ReserveUploads, or not with a scheme
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
             reactor, partial(cls._send_puts, weak), lambda part: part.placement, lambda part: part.chunk.length,
             MAX_TOGETHER, MAX_BATCH, PUTS_AT_ONCE,
@@ -308,16 +304,8 @@ class SharedRequests:
         return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
 
     async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | None]:
-        """An older leader may know no schemes here, and then grants copies."""
-        now = self.context.runtime.reactor.seconds()
-        for scheme in dict.fromkeys((parts[0].scheme, None)):
-            if now >= self._older_until[scheme is not None]:
-                request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), scheme)
-                try:
-                    return _granted(await self.context.ask(request, UploadsGranted), parts)
-                except UnknownRequest:
-                    self._older_until[scheme is not None] = now + UPGRADING
-        return [None] * len(parts)
+        request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), parts[0].scheme)
+        return _granted(await self.context.ask(request, UploadsGranted), parts)
 
     async def _send_commits(self, parts: Sequence[FinishedUpload]) -> Sequence[Refusal | None]:
         files = tuple(parts)
@@ -362,8 +350,6 @@ class SharedRequests:
         try:
             sink = BatchSink()
             request = GetChunks(tuple(part.chunk for part in parts))
-            if parts[0].chunk.grant and not connection.peer.level:  # older releases know no grants
-                request = GetChunks(tuple(evolve(chunk, grant=None) for chunk in request.chunks))
             head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
             if not isinstance(head, ChunksHead):
                 raise InternalError(f"{replica.node} answered a batch with {type(head).__name__}")

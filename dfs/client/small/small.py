@@ -37,7 +37,7 @@ from dfs.client.upload.store_chunk import FINAL
 from dfs.client.upload.stripe import Shard, code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import Upload, show_digest, upload_stream
 from dfs.protocol.blocks import cut_blocks, piece_crcs
-from dfs.protocol.errors import DFSError, FileExists, InternalError, UnknownRequest, UploadGone
+from dfs.protocol.errors import DFSError, FileExists, InternalError, UploadGone
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AbortReserved,
@@ -98,10 +98,7 @@ async def upload_small(
     if (begun := reserved) is None or not has_appeared:
         if size > MAX_SMALL:
             return await upload_stream(context, HeldSource(content), options, progress)
-        try:
-            begun = await requests.create(file)
-        except UnknownRequest:  # a leader of version 0.1 while a metadata server is down
-            return await upload_stream(context, HeldSource(content), options, progress)
+        begun = await requests.create(file)
         await writer.write_created(begun, alone=reserved is not None)
     seconds, digest = context.runtime.reactor.seconds() - began, show_digest(writer.digest)
     return UploadResult(options.name, begun.file_id, size, digest, min(size, 1), writer.degraded, size, 0, seconds)
@@ -215,7 +212,7 @@ class SmallWriter:
             try:
                 return await self._put(begun)
             except DFSError as error:
-                if isinstance(error, FINAL) and not isinstance(error, UnknownRequest):
+                if isinstance(error, FINAL):
                     raise
         granted = _granted(begun, self._name, len(self._content))
         upload = Upload(self._context, HeldSource(self._content), self._name, granted, {}, self._meter, 1)

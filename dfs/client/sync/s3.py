@@ -21,7 +21,6 @@ from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.route import PIECE, FlatRoute
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
 from dfs.client.upload.sources import from_iterator
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ANYTHING, Lock, Properties, Provenance
 
@@ -47,7 +46,7 @@ class BucketRoute(FlatRoute):
     """
     The base of the routes between an S3 bucket and the cluster.
 
-    :ivar counts: how many objects were ``unverified``, and how many ``undated`` by older servers.
+    :ivar counts: how many objects were ``unverified``.
     """
 
     bucket: Bucket
@@ -121,17 +120,12 @@ class FromBucket(BucketRoute):
 
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
         listed = change.entry
+        provenance = Provenance(max(1, listed.modified_ns // 10**6)) if self.keeps_times else None
 
-        def arrival(provenance: Provenance | None, download: Download) -> Arrival:
+        def arrival(download: Download) -> Arrival:
             return Arrival(objects.to_properties(download.headers, download.tags, listed), provenance)
 
-        if self.keeps_times and not self.counts["undated"]:
-            try:
-                dated = partial(arrival, Provenance(max(1, listed.modified_ns // 10**6)))
-                return (await self.store(change.path, listed, advance, dated)).size
-            except UnknownRequest:  # the servers are older
-                self.counts["undated"] += 1
-        return (await self.store(change.path, listed, advance, partial(arrival, None))).size
+        return (await self.store(change.path, listed, advance, arrival)).size
 
     async def store(
         self, path: str, listed: Entry, advance: Callable[[int], None], arrival: Callable[[Download], Arrival]

@@ -23,7 +23,6 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import S3, SCHEME, SyncOptions, TransferOptions
 from dfs.client.sync.run import Sync
 from dfs.client.walk import local_kind, mounts_of
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.errors import CommandFailed, UsageError
@@ -55,12 +54,6 @@ async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, obser
         return await sides.with_service()
     await sides.with_disk()
     return ""
-
-
-async def is_admin(client: BaseClient) -> bool:
-    with suppress(UnknownRequest):  # such servers have no users
-        return (await client.users.whoami()).user.admin
-    return False
 
 
 @asynccontextmanager
@@ -100,9 +93,8 @@ class _Sides:
     async def _visibility(self) -> Callable[[str], bool]:
         """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
         if self.options.fetches and self.options.delete:
-            with suppress(UnknownRequest):  # such servers have no users
-                user, prefix = (await self.client.users.whoami()).user, self.options.prefix
-                return lambda path: user.may(Right.LIST, prefix + path)
+            user, prefix = (await self.client.users.whoami()).user, self.options.prefix
+            return lambda path: user.may(Right.LIST, prefix + path)
         return always
 
     async def with_disk(self) -> None:
@@ -142,7 +134,7 @@ class _Sides:
             shared = self.client, options.transfer, self.runtime
             kind: Callable[[str, Bucket], BucketRoute] = partial(ToBucket, *shared)
             if not options.fetches:
-                kind = partial(FromBucket, *shared, keeps_times=await is_admin(self.client))
+                kind = partial(FromBucket, *shared, keeps_times=(await self.client.users.whoami()).user.admin)
             name, _, key = options.other.removeprefix(S3).partition("/")
             if await service.host_id(name) == (await self.client.status()).cluster_id.hex()[:16]:
                 self._check_same_cluster(service.url, name and f"{name}/{under(key)}")

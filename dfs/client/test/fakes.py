@@ -22,7 +22,7 @@ from dfs.client.test.fake_servers import FakePool, FakeServer, FakeStream
 from dfs.protocol import messages as m
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Cancelled, DFSError, Disconnected, FileExists, FileNotFound, UnknownRequest, UploadGone
+from dfs.protocol.errors import Cancelled, DFSError, Disconnected, FileExists, FileNotFound, UploadGone
 from dfs.protocol.values import (
     NO_DIGEST,
     NOTHING,
@@ -287,7 +287,8 @@ class FakeMetadata:
         return m.Done()
 
     def _OpenRange(self, request: m.OpenRange) -> m.RangeOpened:
-        raise UnknownRequest("as a released server answers")
+        """It locates nothing, so the reader lists the chunks."""
+        return m.RangeOpened(self._GetFile(m.GetFile(request.name, None, True)), ())
 
     def _ListChunks(self, request: m.ListChunks) -> m.ChunkPage:
         if request.file_id not in self.files:

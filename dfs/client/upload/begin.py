@@ -28,7 +28,6 @@ from dfs.protocol.errors import (
     Forbidden,
     InternalError,
     TooManyParts,
-    UnknownRequest,
     UploadGone,
 )
 from dfs.protocol.messages import (
@@ -181,8 +180,7 @@ async def check_room(context: Context, options: UploadOptions, length: int) -> N
     """Raises NoSpace before the first byte of a long upload that cannot fit.  It would fill the disks for all other
     writers, and end the trash, for nothing."""
     if length >= WORTH_ASKING:
-        with suppress(UnknownRequest):  # an older leader refuses only when the disks are full
-            await context.ask(CheckRoom(options.name, length, options.replication), Done)
+        await context.ask(CheckRoom(options.name, length, options.replication), Done)
 
 
 async def check_room_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:

@@ -99,7 +99,6 @@ class ChunkUploader:
         self._scheme = scheme
         self._placements = PlacementsAhead(context, granted, count, scheme)
         self._servers = KnownServers(context)
-        self._takes_preference = True  # false once the leader turned out to be older
         self._trying: dict[int, Patience] = {}  # by chunk, for those that are on their way
 
     def memory_for(self, body: ChunkBody) -> int:
@@ -135,7 +134,7 @@ class ChunkUploader:
         if body.length >= LARGE and placement.scheme is None:
             await self._context.find_nearest({target.address: target.name for target in placement.targets})
         is_too_short = placement.scheme is not None and not can_be_coded(body.index, body.length, "")
-        if is_too_short or (self._takes_preference and self._servers.could_be_better(placement)):
+        if is_too_short or self._servers.could_be_better(placement):
             placement = await self._replace(placement, ())
         while placement.committed is None:
             try:
@@ -157,12 +156,7 @@ class ChunkUploader:
         return Stored(placement.committed.sha256, body.length, 0, False)
 
     async def _replace(self, placement: Placement, avoid: Collection[str]) -> Placement:
-        if self._takes_preference:
-            try:
-                return await self._placements.replace(placement, avoid, self._servers.preference())
-            except UnknownRequest:
-                self._takes_preference = False
-        return await self._placements.replace(placement, avoid, None)
+        return await self._placements.replace(placement, avoid, self._servers.preference())
 
     async def _verify(self, body: ChunkBody, committed: CommittedChunk) -> None:
         """What is durable must be what is here."""

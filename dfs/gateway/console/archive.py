@@ -31,7 +31,6 @@ from dfs.gateway.console.call import Call, Document, selection
 from dfs.gateway.console.files import attachment
 from dfs.gateway.http import HttpError, Response, Write
 from dfs.gateway.memory import Share, busy, stream
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo, Right
 
 MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
@@ -114,10 +113,7 @@ async def _readers(call: Call, folder: str) -> tuple[Client, Client]:
     if token := call.request.query.get("moment"):
         moment = past.moment_of(token, folder)
     else:
-        try:
-            moment = await call.fs.history.moment(folder)
-        except UnknownRequest:  # older servers know no moments
-            return call.fs, call.fs
+        moment = await call.fs.history.moment(folder)
     return call.fs.at(moment), call.fs.at(evolve(moment, is_exact=False))
 
 

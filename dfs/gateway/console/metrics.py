@@ -54,7 +54,7 @@ class Reporter:
         places = [Address(machine if each.host in ("0.0.0.0", "::") else each.host, each.port) for each in addresses]
         self.name = f"{machine[:58]}:{places[-1].port}"
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{places[-1]}"
-        if config.advertise and config.listen:  # only then, because an older leader refuses the field
+        if config.advertise and config.listen:
             host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(addresses[0].host, addresses[0].host)
             self._local_url = f"http://{Address(host, addresses[0].port)}"
         running = self._loop.start(INTERVAL, now=False)
@@ -98,7 +98,7 @@ class Reporter:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 
     async def _record_space(self, monitor: Monitor) -> None:
-        """Record the used space once an hour.  Raises DFSError, as it does until all metadata servers are upgraded."""
+        """Record the used space once an hour.  Raises DFSError."""
         runtime = self._services.runtime
         hour = int(runtime.wall_time() // 3600)
         if hour == self._sampled_hour or runtime.reactor.seconds() < self._next_sample:

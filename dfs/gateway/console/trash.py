@@ -23,7 +23,6 @@ from dfs.client.undo import Difference
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo, Right, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
 
@@ -247,10 +246,9 @@ async def restore_folder(call: Call) -> Document:
 
 
 async def _had_name(fs: Client, file_id: int, name: str) -> bool:
-    with suppress(UnknownRequest):  # older servers have only the trash
-        async for former in fs.history.former(name):
-            if former.info.file_id == file_id:
-                return True
+    async for former in fs.history.former(name):
+        if former.info.file_id == file_id:
+            return True
     async for trashed in fs.trash():
         if trashed.info.file_id == file_id:
             return trashed.info.name == name

@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
-from attrs import Factory, define, evolve
+from attrs import Factory, define
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.client.admin.notify import label
 from dfs.client.concurrency import pause
-from dfs.client.errors import BadRequest, DFSError, Unavailable
+from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health, Problem, ProblemKind, Tone
 from dfs.client.health.judge import unreachable
 from dfs.client.health.words import sentence_of
@@ -103,7 +103,7 @@ class Notifier:
     async def _round(self) -> None:
         try:
             self._follow_leader(await within(self._services, WAIT, self._poll_leader()))
-        except (DFSError, SettingError):  # no leader, which the look below reports, or one of an older version
+        except (DFSError, SettingError):  # no leader, which the look below reports
             self._follow_members(await self._poll_members())
         if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.owed())):
             return
@@ -129,11 +129,8 @@ class Notifier:
         return m.PollNotifications(self._name, tested, deliveries if has_been_sending else (), to_share(self._owed()))
 
     async def _poll_leader(self) -> m.Notifications:
-        monitor, poll = (await self._services.client()).monitor, self._poll(self._is_sender)
-        try:
-            return await monitor.poll_notifications(poll)
-        except BadRequest:  # a leader of an older release takes no all-clears
-            return await monitor.poll_notifications(evolve(poll, owed=()))
+        monitor = (await self._services.client()).monitor
+        return await monitor.poll_notifications(self._poll(self._is_sender))
 
     async def _poll_members(self) -> list[m.Notifications]:
         poll = self._poll(self._is_sender or bool(self._problems.told()))

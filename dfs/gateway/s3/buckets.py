@@ -15,7 +15,7 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.public import canned_acl
-from dfs.protocol.errors import Forbidden, UnknownRequest, UploadGone
+from dfs.protocol.errors import Forbidden, UploadGone
 from dfs.protocol.messages import Action, Right
 from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.values import Properties
@@ -27,15 +27,10 @@ MAX_BUCKETS = 10_000  # of one page
 async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
     """Yield the top folders, including those that hold only noncurrent versions."""
     page = VersionPage((), (), True, "", None)
-    try:
-        while page.more:
-            page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id)
-            for folder in page.folders:
-                yield folder
-    except UnknownRequest:  # older servers have no versions
-        async for entry in client.level(prefix):
-            if entry.name.endswith("/") and entry.name > page.after:
-                yield entry.name
+    while page.more:
+        page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id)
+        for folder in page.folders:
+            yield folder
 
 
 async def list_buckets(call: Call) -> Response:
@@ -96,8 +91,6 @@ async def delete_bucket(call: Call) -> Response:
     await call.fs.folders.remove(call.folder)
     call.buckets.forget(call.bucket)
     call.buckets.forget_rules(call.bucket)
-    if await call.fs.folders.expiry(call.folder):  # older servers keep them for the next bucket of this name
-        await call.fs.folders.set_expiry(call.folder, ())
     with suppress(Forbidden, UploadGone):  # then they expire
         async for upload in call.fs.multipart.list(call.folder):
             await call.fs.multipart.abort(upload)

@@ -21,7 +21,7 @@ from dfs.gateway.s3.auth.authentication import Sender
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
-from dfs.protocol.errors import FileExists, PreconditionFailed, UnknownRequest
+from dfs.protocol.errors import FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
@@ -98,10 +98,7 @@ class Buckets:
         if known:
             self._rules[name] = now, known[1]
         changes = self._changes.elsewhere
-        try:
-            rules = with_ids(await (await self._services.client()).folders.expiry(f"{name}/"))
-        except UnknownRequest:  # older servers have no expiry
-            rules = []
+        rules = with_ids(await (await self._services.client()).folders.expiry(f"{name}/"))
         if changes == self._changes.elsewhere:
             self._rules[name] = now, rules
         return rules

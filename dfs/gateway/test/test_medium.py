@@ -1,4 +1,4 @@
-"""Medium objects on a simulated cluster: they share puts and segments, and older servers get them as streams."""
+"""Medium objects on a simulated cluster: they share puts and segments."""
 
 from hashlib import sha256
 
@@ -8,9 +8,7 @@ from dfs.client.concurrency import gather
 from dfs.client.test.fakes import sample
 from dfs.gateway.memory import Share
 from dfs.gateway.test.simulated import BOX, GatewayCase
-from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.metaserver.requests import reserved
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.simulation.cluster.cluster import ClusterSettings
 
 
@@ -67,19 +65,6 @@ class MediumTests(GatewayCase):
         self.cluster.run(gather(self.gateway.services.runtime.reactor, stores))
         self.assertEqual(raft.applied_index - before, 1)
         self.assertTrue([self.get(str(number)) for number in range(8)] == contents)
-
-    def test_older_chunk_servers(self):
-        """Chunk servers below the level get a medium object as a stream, and still get small ones in batches."""
-        self.patch(reserved, "MEDIUM_LEVEL", MEDIUM_LEVEL + 100)
-        self.patch(FeatureLevel, "has", lambda *_: True)
-        self.assertEqual(self.round_trip(MAX_SMALL + 1), [False] * 3)
-        self.assertEqual(self.round_trip(MAX_SMALL), [True] * 3)
-
-    def test_older_metadata_server(self):
-        """While a metadata server is below the level, no segment gets a version that would prevent a downgrade."""
-        self.patch(FeatureLevel, "has", lambda _, level: level < MEDIUM_LEVEL)
-        self.patch(FeatureLevel, "check", lambda *_: self.cluster.sleep(0))
-        self.assertEqual(self.round_trip(MAX_SMALL + 1), [False] * 3)
 
     def test_a_server_is_gone(self):
         """A batch whose primary has just died is stored as a stream on the others, once."""

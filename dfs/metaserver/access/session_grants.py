@@ -1,7 +1,7 @@
 """What an answer allows at chunk servers, for the session that asked and no other.
 
 The guard has let the request pass.  Each chunk that the answer locates gets a grant to read, and each grant to write is
-bound to the session.  In an open cluster the latter stay as they are, since chunk servers may be of an older release.
+bound to the session.  In an open cluster the latter stay as they are, because its chunk servers ask for no login.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SetClock
-from dfs.metaserver.apply.machine import IDLE_LEVEL, MAX_IDLE_MS
+from dfs.metaserver.apply.machine import MAX_IDLE_MS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import present_stamp
@@ -17,11 +17,10 @@ LONGEST_LAG_MS = MAX_IDLE_MS - 600_000
 
 async def advance_time(leader: Leader) -> bool:
     """An idle cluster records its time now and then, so that a power cut loses little of it.  It does so right after a
-    probe, which has woken the disk anyway.  Older members take no long steps, so they need an entry every 2 s."""
+    probe, which has woken the disk anyway."""
     services = leader.services
     lag_ms = services.clock.unrecorded_ms()
-    is_due = lag_ms >= LONGEST_LAG_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed)
-    if is_due or not leader.feature_level.has(IDLE_LEVEL):
+    if lag_ms >= LONGEST_LAG_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed):
         await leader.record_time()
     return False
 
@@ -29,7 +28,7 @@ async def advance_time(leader: Leader) -> bool:
 async def set_clock(leader: Leader) -> bool:
     """Tell the tables the wall time, when it is more than MAX_DRIFT_MS from what they reckon."""
     head, command = await leader.head.look(), SetClock(leader.services.wall_ms())
-    if head is not None and leader.active and leader.feature_level.allows(command):
+    if head is not None and leader.active:
         offset_ms = max(1, command.wall_ms - leader.now_ms())
         if not head.wall_offset_ms or abs(offset_ms - head.wall_offset_ms) > MAX_DRIFT_MS:
             await leader.services.database.propose(command, Changed)

@@ -66,7 +66,7 @@ from dfs.protocol.messages import (
     Survivor,
 )
 from dfs.protocol.redundancy import Policy, Scheme, piece_length
-from dfs.protocol.values import FAST_HASH_LEVEL, PROOF_FOLLOWS, FileId, Generation, NodeNumber
+from dfs.protocol.values import PROOF_FOLLOWS, FileId, Generation, NodeNumber
 from dfs.raft.errors import RaftError
 
 _log = Logger()
@@ -141,7 +141,7 @@ async def _review(leader: Leader) -> bool:
     if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
         return False
     began, look = services.seconds(), _trace if review.check is Check.SHARING else _check
-    file_ids = await services.database.look(walks.marked, review.check, review.after, FILES, bool(state.has_policies))
+    file_ids = await services.database.look(walks.marked, review.check, review.after, FILES)
     await _together(leader, (look(leader, each) for each in file_ids))
     review.seconds += (seconds := services.seconds() - began)
     state.has_marks |= bool(file_ids)
@@ -361,8 +361,7 @@ class Conversion:
         candidates = {piece.node for piece in pieces} - {self._writer} or old - {self._writer} or {self._writer}
         prover = self._least_busy(sorted(candidates), old.__contains__)
         sources = self._to_read(chunk, [(piece.index, piece.node) for piece in pieces])
-        wants = goal.scheme.is_coded and leader.feature_level.has(FAST_HASH_LEVEL)
-        result = await self._recode(prover, chunk, Recode(sources, wants_fast_hashes=wants))
+        result = await self._recode(prover, chunk, Recode(sources, wants_fast_hashes=goal.scheme.is_coded))
         if failure := self._failure(prover, result):
             if result and result.code == ReplicaCorrupt.code and result.recoded == Recoded():
                 await self._discard(chunk, goal.scheme, failure)

@@ -38,7 +38,7 @@ async def expire_files(leader: Leader) -> bool:
         return False
     for folder, record in agenda.folders:
         if record.due_ms <= leader.now_ms():
-            await _look_at_folder(leader, folder, record, agenda.keeps_times)
+            await _look_at_folder(leader, folder, record)
     began = services.seconds()
     for folder in agenda.unscheduled:
         await services.database.propose(ScheduleNames(folder), Changed)
@@ -81,17 +81,9 @@ async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[Version
         await leader.services.database.propose(command, Changed)
 
 
-async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord, keeps_times: bool) -> None:
-    """
-    Apply a folder's expiry rules to its multipart uploads.  During an upgrade, while no due times are kept, also at all
-    its names.
-    """
+async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord) -> None:
+    """Apply a folder's expiry rules to its multipart uploads."""
     services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
-    prefix, after = None if keeps_times else expiry.common_prefix(record.expiry), ""
-    while prefix is not None and (names := await database.look(expiry.names_after, prefix, after)):
-        await _expire(leader, folder, names)
-        await deferLater(services.runtime.reactor, PAGE_PAUSE)
-        after = names[-1]
     rules = [rule for rule in record.expiry.rules if rule.enabled]
     for rule in rules:
         if rule.uploads_after_ms:

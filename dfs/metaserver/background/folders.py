@@ -26,9 +26,9 @@ FOLDERS_AT_ONCE = 32
 
 
 async def count_names(leader: Leader) -> bool:
-    """Usage is kept from the time when all members understand it."""
+    """Add the files that were stored before usage was kept to the usage of their folders."""
     database = leader.services.database
-    if not leader.feature_level.allows(CountNames()) or await database.look(folders.is_counted):
+    if await database.look(folders.is_counted):
         return False
     await database.propose(CountNames(), Changed)
     return True
@@ -38,7 +38,7 @@ async def copy_files(leader: Leader) -> bool:
     """The names that older releases have stored get the copy that listings read.  After each step it rests as long as
     the step took, so that cold tables have time for other requests."""
     services = leader.services
-    if not leader.feature_level.allows(CopyFiles()) or await services.database.look(folders.is_copied):
+    if await services.database.look(folders.is_copied):
         return False
     begun = services.seconds()
     await services.database.propose(CopyFiles(), Changed)

@@ -78,7 +78,7 @@ async def purge_trash(leader: Leader) -> bool:
     if head is None or not leader.active:
         return False
     keep_ms = int(services.config.keep_deleted * 1000)
-    if head.keep_ms != keep_ms and leader.feature_level.allows(SetTrashTime(keep_ms)):
+    if head.keep_ms != keep_ms:
         await services.database.propose(SetTrashTime(keep_ms), Changed)
     lists = await services.database.look(queries.ended_lists, MAX_LISTS)
     for extents in lists:
@@ -96,7 +96,7 @@ async def purge_trash(leader: Leader) -> bool:
 
 
 async def agree_on_level(leader: Leader) -> bool:
-    """The rules of the newest level need the wall time from their first entry on."""
+    """Pin the newest feature level once all members have it, and keep the wall time in the tables up to date."""
     await leader.feature_level.ask()
     return not leader.disk_space.is_read_only and await set_clock(leader)
 

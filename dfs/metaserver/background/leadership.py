@@ -139,6 +139,7 @@ class Leadership:
         if not await database.look(founding.is_begun):
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
+        await leader.feature_level.pin_floor()
         await clock.set_clock(leader)
         await table_changes.load(leader)
         if leader.active:

@@ -57,7 +57,7 @@ async def _note_targets(leader: Leader, copies: list[Copy]) -> None:
     targets = [CopyTarget(each.target, each.chunk.file_id, each.chunk.index) for each in copies if not each.is_restore]
     for first in range(0, len(targets), MAX_MOVES):
         command = BeginCopies(tuple(targets[first : first + MAX_MOVES]))
-        if leader.feature_level.allows(command) and not leader.disk_space.is_read_only:
+        if not leader.disk_space.is_read_only:
             await leader.services.database.propose(command, Changed)
 
 

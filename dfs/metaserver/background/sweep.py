@@ -29,9 +29,9 @@ async def round(leader: Leader) -> bool:
         sweeps.kept_at = sweeps.new_at = services.seconds()
         sweeps.go_on_with(sweeps.walk)
     walk = _advanced(leader, await _begun(leader, sweeps.walk, views) if knows_room else sweeps.walk)
-    command, sweeps.walk = KeepPlace(Walker.SWEEP, walk), walk
-    if walk != sweeps.kept and leader.feature_level.allows(command):
-        await services.database.propose(command, Changed)
+    sweeps.walk = walk
+    if walk != sweeps.kept:
+        await services.database.propose(KeepPlace(Walker.SWEEP, walk), Changed)
         sweeps.kept = walk
     return False
 

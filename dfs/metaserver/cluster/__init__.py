@@ -6,6 +6,7 @@
     identity.py          which data folder belongs to which member
     raft_transport.py    Raft's messages between members; peers.py: other requests between them
     clock.py             cluster time, which goes on in memory while nothing is written
+    refusals.py          alarms about servers that are too old, or hold a retired key
     feature_level.py     which commands all members understand
     state_check.py       whether all members have the same tables
     disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that

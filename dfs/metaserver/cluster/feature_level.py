@@ -8,6 +8,9 @@ The leader asks the members which level they understand.  Once all have answered
 and from then on it holds for every leader, whoever is away.  Until then such requests are refused with UnknownRequest,
 as an older leader does.
 
+OLDEST_LEVEL is pinned without asking, before a leader serves.  A member below it is refused in Hello, so it gets no
+entry from this leader.  Code outside dfs.metaserver.apply may therefore take that level for granted.
+
 The pin is a PinMember under a name that no server can have, as the founding's is: a command that every version knows.
 Rejected: what each leader was told in its own term (with one member down a new request would fail until it is back); a
 command of its own (the first that an older member does not know).
@@ -26,11 +29,8 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
 from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
-
-RELEASED = 2
-"""What every member of a released version understands."""
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
 
@@ -49,16 +49,16 @@ class FeatureLevel:
 
     def has(self, level: int) -> bool:
         """Whether all members understand the commands of this level, and so those of the levels below."""
-        return level <= RELEASED or any(self._identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
+        return level <= OLDEST_LEVEL or self._is_pinned(level)
 
     def allows(self, command: Command) -> bool:
         """Whether all members are known to understand it."""
-        return self.has(LEVEL) or self.has(level_needed(command, RELEASED))
+        return self.has(LEVEL) or self.has(level_needed(command, OLDEST_LEVEL))
 
     async def check(self, command: Command) -> None:
         """Check that the cluster's feature level allows a command before it is proposed.  Raises UnknownRequest."""
-        if not self.has(LEVEL):
-            await self.require(level_needed(command, RELEASED))
+        if not self.allows(command):
+            await self.require(level_needed(command, OLDEST_LEVEL))
 
     async def require(self, level: int) -> None:
         """Require a feature level, asking the members if it is not known yet.  Raises UnknownRequest."""
@@ -70,14 +70,23 @@ class FeatureLevel:
                 hint="start the metadata servers that are down, and upgrade the older ones",
             )
 
-    async def ask(self) -> bool:
+    async def ask(self) -> None:
         """Ask the members, and pin the highest level once all of them have it."""
-        name = pin_of(LEVEL)
-        if self._identities.has(name):
-            return False
+        if self.has(LEVEL):
+            return
         answers = await self._peers.ask_all(GetUnderstood(), Understood)
         is_known = len(answers) + 1 >= len(self._members)  # a member that does not answer may be an older one
         if is_known and all(answer.level >= LEVEL for answer in answers.values()):
-            answer = await self._database.propose(PinMember(name, UNDERSTOOD), MemberPinned)
-            self._identities.read({name: answer.incarnation})
-        return False
+            await self._pin(LEVEL)
+
+    async def pin_floor(self) -> None:
+        """Make the tables follow the rules of OLDEST_LEVEL, also while a member is down.  Raises DFSError."""
+        if not self._is_pinned(OLDEST_LEVEL):
+            await self._pin(OLDEST_LEVEL)
+
+    def _is_pinned(self, level: int) -> bool:
+        return any(self._identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
+
+    async def _pin(self, level: int) -> None:
+        answer = await self._database.propose(PinMember(pin_of(level), UNDERSTOOD), MemberPinned)
+        self._identities.read({pin_of(level): answer.incarnation})

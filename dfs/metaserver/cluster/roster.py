@@ -19,20 +19,13 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
-from dfs.protocol.messages.health import VERSION_OF_LEVEL
-from dfs.protocol.messages.keys import NOISE_LEVEL, RingHolder
+from dfs.protocol.messages.keys import RingHolder
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
-
-OLD_RESERVE = 64 << 20  # what a chunk server below feature level 6 takes off its free space
 
 
 def _machine(record: NodeRecord) -> str:
     """The host of its address, "" for a dead node, which shares nothing any more."""
     return "" if record.standing == Standing.DEAD else record.machine
-
-
-def _available(report: Register | Heartbeat) -> int:
-    return (report.free and report.free + OLD_RESERVE) if report.available is None else report.available
 
 
 @define
@@ -41,6 +34,7 @@ class ChunkServerEntry:
     What is known about one chunk server.  ``heard`` is monotonic seconds, None before its first heartbeat to this
     process; ``promised`` counts the transfers that it was given since, and ``promised_bytes`` what they will take.
     ``trouble``: why its disk is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat.
+    ``level`` is its feature level, 0 until it has reported.
     """
 
     record: NodeRecord
@@ -62,7 +56,6 @@ class ChunkServerEntry:
     clients: int = 0
     client_rate: int = 0
     ring: int = 0
-    outdated: bool = False
     level: int = 0
     disk: DiskInfo | None = None
 
@@ -129,7 +122,7 @@ class Roster:
         if peer.incarnation != incarnation or is_other:
             raise Forbidden(f"{peer.name} sent a report for another node's folder")
         if entry is not None:
-            entry.outdated, entry.level = peer.level < NOISE_LEVEL, peer.level
+            entry.level = peer.level
 
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """Update a node's entry from its records in the tables."""
@@ -195,7 +188,7 @@ class Roster:
         entry = self._entries.get(number)
         if entry is not None:
             self.changed.add(number)
-            entry.heard, entry.total, entry.available = now, request.total, _available(request)
+            entry.heard, entry.total, entry.available = now, request.total, request.available or 0
             entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float) -> None:
@@ -206,16 +199,11 @@ class Roster:
         self.changed.add(beat.node)
         entry.heard = now
         entry.promised = entry.promised_bytes = 0
-        entry.total, entry.available, entry.used = beat.total, _available(beat), beat.used
+        entry.total, entry.available, entry.used = beat.total, beat.available or 0, beat.used
         entry.is_freeing = beat.is_freeing
         entry.chunks, entry.quarantined, entry.streams = beat.chunks, beat.quarantined, beat.streams
         entry.clients, entry.client_rate = beat.clients, beat.client_rate
         entry.ring = beat.ring
-
-    def outdated(self) -> list[str]:
-        """The living nodes of a release that knows neither logins nor key rings."""
-        living = (entry for entry in self._entries.values() if entry.record.standing != Standing.DEAD)
-        return [entry.record.name for entry in living if entry.outdated]
 
     def ring_holders(self, now: float) -> list[RingHolder]:
         """The key ring of each node, as far as it is heard; of several with one name that of the newest."""
@@ -236,10 +224,10 @@ class Roster:
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }
 
-    def note_version(self, peer: PeerInfo, report: ReportHealth) -> None:
+    def note_version(self, report: ReportHealth) -> None:
         """Also of a node that is not recorded here yet, because an idle node does not repeat its report."""
         if report.node in self._entries or len(self._versions) < MAX_CHUNK_SERVERS:
-            self._versions[report.node] = report.version or VERSION_OF_LEVEL.get(peer.level, "")
+            self._versions[report.node] = report.version
 
     def promise(self, numbers: tuple[int, ...], length: int) -> None:
         """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat."""

@@ -18,7 +18,7 @@ from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import SIZES, NodePool, NodeView, has_room, size_for
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.protocol.messages import Placement, Preference
-from dfs.protocol.redundancy import SHARDS_LEVEL, Policy, can_be_coded
+from dfs.protocol.redundancy import Policy, can_be_coded
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 Nodes = tuple[int, ...]
@@ -75,7 +75,7 @@ class Allocation:
                 return ()
             seen.update(drawn)
             entry = self._roster.entry(drawn[0])
-            if entry and entry.level >= SHARDS_LEVEL and machines[entry.record.machine] < policy.per_machine:
+            if entry and machines[entry.record.machine] < policy.per_machine:
                 machines[entry.record.machine] += 1
                 nodes += drawn
                 racks.append(self._view(drawn[0]).rack)

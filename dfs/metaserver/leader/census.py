@@ -65,11 +65,11 @@ class CensusTaker:
     Takes the census of chunks during one leadership.
 
     :param now_ms: gives the cluster time.
-    :param allows: whether a command may be proposed now.
+    :param may_write: whether a count may be recorded now.  Status must work while the metadata is read-only.
     """
 
-    def __init__(self, services: Services, now_ms: Callable[[], int], allows: Callable[[KeepPlace], bool]) -> None:
-        self._services, self._now_ms, self._allows = services, now_ms, allows
+    def __init__(self, services: Services, now_ms: Callable[[], int], may_write: Callable[[], bool]) -> None:
+        self._services, self._now_ms, self._may_write = services, now_ms, may_write
         self._kept: dict[Walker, WalkRecord] | None = None
         self._kept_at = 0.0
         self._running: _Count | None = None
@@ -125,9 +125,9 @@ class CensusTaker:
 
     async def _record(self, walker: Walker, walk: WalkRecord) -> None:
         assert self._kept is not None
-        if self._kept.get(walker, WalkRecord()) != walk and self._allows(command := KeepPlace(walker, walk)):
+        if self._kept.get(walker, WalkRecord()) != walk and self._may_write():
             self._kept[walker] = walk
-            await self._services.database.propose(command, Changed)
+            await self._services.database.propose(KeepPlace(walker, walk), Changed)
 
     async def wait(self, until: float) -> None:
         """Wait for a hurried count to end, at most until the time ``until``."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection
 
 from attrs import frozen
 
-from dfs.protocol.messages import Job, JobKind, Recode, Removal, RemovalKind
+from dfs.protocol.messages import Job, JobKind, Recode, Removal
 from dfs.protocol.values import FileId, Generation, Grant, Target
 
 MAX_WAITING = 1000
@@ -44,11 +44,6 @@ def make_job(
     """A job for the replica of a chunk; see dfs.protocol.messages for what each kind needs."""
     chunk = FileId(file_id), index, Generation(generation)
     return Job(number, kind, *chunk, length, sha256, targets, grant, removal, recode)
-
-
-def needs_shards(job: Job) -> bool:
-    """Whether only a chunk server that knows erasure coding can read the job."""
-    return job.kind is JobKind.RECODE or (job.removal is not None and job.removal.kind is RemovalKind.RECODED)
 
 
 @frozen

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
-from dfs.metaserver.apply.commands import AdvanceTime, KeepPlace
+from dfs.metaserver.apply.commands import AdvanceTime
 from dfs.metaserver.cluster.clock import MAX_LAG_MS
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
 from dfs.metaserver.cluster.feature_level import FeatureLevel
@@ -111,7 +111,7 @@ class Leader:
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.probe_numbers = itertools.count(first_job(term, JobKind.COPY) + (3 << 28))
         self.removals = Removals()
-        self.census = CensusTaker(services, self.now_ms, self._may_keep)
+        self.census = CensusTaker(services, self.now_ms, lambda: not self.disk_space.is_read_only)
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
         self.returning = ReturningSpace()
@@ -292,10 +292,6 @@ class Leader:
         for number in self.services.roster.numbers():
             if self.state(number) is not self._states.get(number):
                 self.node_changed(number)
-
-    def _may_keep(self, command: KeepPlace) -> bool:
-        """Status must work while the metadata is read-only, and during an upgrade."""
-        return self.feature_level.allows(command) and not self.disk_space.is_read_only
 
     def _unplaceable(self, chunk: queries.ChunkCopies, reason: str) -> None:
         self.activity.unplaceable(chunk, reason)

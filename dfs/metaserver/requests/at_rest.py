@@ -57,7 +57,7 @@ class AtRestRequests:
         if unknown := [name for name, disk in disks if disk is None]:
             raise BadRequest(
                 f"these chunk servers have not said whether their disks are encrypted: {', '.join(unknown[:NAMED])}",
-                hint="start or upgrade them, or remove them with `dfs retire` or `dfs node remove`",
+                hint="start them, or remove them with `dfs retire` or `dfs node remove`",
             )
 
 

@@ -19,7 +19,6 @@ from dfs.protocol.backup_file import backup_key
 from dfs.protocol.errors import Busy, PreconditionFailed
 from dfs.protocol.messages.backups import MOST_LOST
 
-LEVEL = 6
 GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
 
 
@@ -63,7 +62,7 @@ class BackupRequests:
         return evolve(found, due_ms=int(1000 * (services.seconds() - self._due[1])))
 
     async def open(self, request: m.OpenTables) -> m.TablesOpened:
-        await self._leading().feature_level.require(LEVEL)
+        self._leading()
         services = self._services
         index, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
         number, salt = services.keys.current, services.runtime.entropy(16)

@@ -23,7 +23,6 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
-from dfs.metaserver.leader.jobs import needs_shards
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
@@ -35,8 +34,7 @@ from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
-from dfs.protocol.messages.keys import NOISE_LEVEL, GetProtection, Protection
-from dfs.protocol.redundancy import SHARDS_LEVEL
+from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
@@ -70,8 +68,6 @@ class ChunkServerRequests:
         leader, services = self._leading(), self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
-        if self._is_shut_out(peer):
-            raise Forbidden(f"this cluster is protected, and {peer.name} is too old to check logins", hint="upgrade it")
         check_admitted(services, request)
         known = await services.database.look(_known, request.incarnation)
         leader.check()
@@ -87,9 +83,6 @@ class ChunkServerRequests:
         self._registered(leader, number, request)
         interval_ms = int(services.config.heartbeat_interval * 1000)
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False)
-
-    def _is_shut_out(self, peer: PeerInfo) -> bool:
-        return peer.level < NOISE_LEVEL and self._services.machine.accounts.protected
 
     def _refuse_clone(self, leader: Leader, known: _Known, request: Register) -> None:
         """
@@ -158,8 +151,6 @@ class ChunkServerRequests:
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         """Answer a chunk server's heartbeat.  Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
-        if peer.level < NOISE_LEVEL:
-            return answer
         return evolve(answer, protection=self._protection(answer.cluster_time_ms))
 
     async def protection(self, request: GetProtection) -> Protection:
@@ -187,7 +178,7 @@ class ChunkServerRequests:
     async def _lead(self, leader: Leader, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         services, node = self._services, beat.node
         heard = leader.liveness.heard(node, beat.boot, services.seconds())
-        if heard is Beat.REGISTER or node not in services.roster or self._is_shut_out(peer):
+        if heard is Beat.REGISTER or node not in services.roster:
             return self._answer(leader, register=True)
         if heard is Beat.CONFLICT:
             sentence = f"the folder of {peer.name} is used by two processes at once, one of them at {peer.address}"
@@ -216,8 +207,6 @@ class ChunkServerRequests:
     def _answer(self, leader: Leader, beat: Heartbeat | None = None, register: bool = False) -> HeartbeatAnswer:
         now, most = self._services.seconds(), self._services.config.jobs_per_answer
         jobs = () if beat is None else leader.jobs.due(beat.node, most, now)
-        if jobs and beat and (entry := self._services.roster.entry(beat.node)) and entry.level < SHARDS_LEVEL:
-            jobs = tuple(job for job in jobs if not needs_shards(job))  # they expire, and go to another node
         return HeartbeatAnswer(
             leads=True,
             term=leader.term,

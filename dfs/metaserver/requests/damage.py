@@ -101,7 +101,7 @@ class DamageRequests:
         roster, alarms = self._services.roster, self._services.alarms
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
-        roster.note_version(peer, report)
+        roster.note_version(report)
         name = roster.name(report.node)
         if sentence := disk_alarm(name, report, self._services.config.dead_after):
             alarms.set(m.ProblemKind.DISK, name, sentence, server=report.node)

@@ -55,7 +55,7 @@ class FolderRequests:
         leader = self._leading()
         rights = (m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE)
         if not (user.admin or all(user.may(right, request.target) for right in rights)):
-            request = evolve(request, leaves_settings=leader.feature_level.has(5))  # below it none go along
+            request = evolve(request, leaves_settings=True)
         progress = await self._database.propose(request, m.FolderRename)
         leader.wake("folder renames")
         return progress
@@ -65,15 +65,11 @@ class FolderRequests:
         return await self._database.read(folders.rename_progress, request.folder, request.number)
 
     async def usage(self, request: m.ListUsage, user: m.User) -> m.UsagePage:
-        leader = self._leading()
-        await leader.feature_level.check(commands.CountNames())
-        await leader.run("usage")
+        await self._leading().run("usage")
         return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 
     async def set_quota(self, request: m.SetQuota) -> m.Done:
-        leader = self._leading()
-        await leader.feature_level.check(request)
-        await leader.run("usage")
+        await self._leading().run("usage")
         return await self._database.propose(request, m.Done)
 
     async def expiry(self, peer: PeerInfo, request: m.GetExpiry) -> m.Expiry:

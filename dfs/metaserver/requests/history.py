@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 from attrs import evolve
 
-from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
@@ -29,7 +28,6 @@ class HistoryRequests:
 
     async def moment(self, request: m.GetMoment) -> m.Moment:
         leader = self._leading()
-        await leader.feature_level.check(SetClock(0))  # the past is recorded from that level on
         if request.wall_ms is not None:  # no stamp is given out that the tables have not reached
             await leader.record_time()
         latest_ms = self._services.wall_ms() + AHEAD_MS

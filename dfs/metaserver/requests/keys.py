@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.services import Services
@@ -16,15 +17,12 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import Forbidden, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import ProblemKind
-from dfs.protocol.messages.keys import NOISE_LEVEL, Claim, ClaimKind, RingHolder
+from dfs.protocol.messages.keys import Claim, ClaimKind, RingHolder
 from dfs.protocol.security.credentials import TICKET_LIFETIME, session_of
 from dfs.protocol.security.ring_store import RingStore
 
 INTERVAL = 10.0
 """Seconds between a member's questions to the others."""
-
-ALARM_FOR = 15.0
-"""Seconds after a node came with a retired key; it tries again sooner."""
 
 
 class KeyRequests:
@@ -36,10 +34,9 @@ class KeyRequests:
     :ivar exchange: runs while the server does.
     """
 
-    def __init__(self, services: Services, rings: RingStore, leading: Callable[[], Leader]) -> None:
+    def __init__(self, services: Services, rings: RingStore, refusals: Refusals, leading: Callable[[], Leader]) -> None:
         self._services, self._rings, self._leading = services, rings, leading
-        self._keys = rings.keys
-        self._shut_out: dict[str, float] = {}  # when each came last
+        self._keys, self._refusals = rings.keys, refusals
         self.exchange = Periodic(services.runtime.reactor, "key ring", INTERVAL, self._round)
 
     async def ticket(self, peer: PeerInfo, request: m.GetTicket) -> m.Ticket:
@@ -63,12 +60,10 @@ class KeyRequests:
         services = self._services
         await self._rings.take(request.ring)
         versions = await self._ask_members()
-        levels = await services.peers.ask_all(m.GetUnderstood(), m.Understood)
-        outdated = [name for name, understood in levels.items() if understood.level < NOISE_LEVEL]
         holders = [RingHolder(name, versions.get(name)) for name in services.members]
         return m.RingHolders(
             (*holders, *services.roster.ring_holders(services.seconds())),
-            (*outdated, *services.roster.outdated()),
+            outdated=(),
             resealed=services.machine.accounts.sealed_by <= {self._keys.current},
         )
 
@@ -83,16 +78,11 @@ class KeyRequests:
         """Record that the server ``name`` was refused with key version ``key``."""
         services = self._services
         if key not in self._keys.secrets and (name in services.members or services.roster.find(name) is not None):
-            self._shut_out[name.partition("/")[0]] = services.seconds()
-            self._warn()
-
-    def _warn(self) -> None:
-        since = self._services.seconds() - ALARM_FOR
-        self._shut_out = {name: came for name, came in self._shut_out.items() if came > since}
-        advice = "holds a retired key: give it the key file that `dfs key retire` wrote, and restart it"
-        self._services.alarms.replace(ProblemKind.RETIRED_KEY, {name: f"{name} {advice}" for name in self._shut_out})
+            advice = "holds a retired key: give it the key file that `dfs key retire` wrote, and restart it"
+            name = name.partition("/")[0]
+            self._refusals.refused(ProblemKind.RETIRED_KEY, name, f"{name} {advice}")
 
     async def _round(self) -> bool:
-        self._warn()
+        self._refusals.expire()
         await self._ask_members()
         return False

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dfs.metaserver.cluster.feature_level import RELEASED, level_of
+from dfs.metaserver.cluster.feature_level import level_of
 from dfs.metaserver.cluster.identity import members as pinned
 from dfs.metaserver.database import not_leader
 from dfs.metaserver.services import Services
 from dfs.protocol.errors import BadRequest, NotReady
+from dfs.protocol.interfaces import OLDEST_LEVEL
 from dfs.protocol.messages import (
     ChangeMember,
     Done,
@@ -101,7 +102,7 @@ class MemberRequests:
         """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
         with it.  Raises BadRequest, Unavailable."""
         needed = level_of(await self._services.database.look(pinned))
-        if needed <= RELEASED or self._services.members.get(name) is None:
+        if needed <= OLDEST_LEVEL or self._services.members.get(name) is None:
             return
         if (await self._services.peers.ask(name, GetUnderstood(), Understood)).level < needed:
             raise BadRequest(f"{name} runs an older version than the others", hint="upgrade it, then promote it")

@@ -108,7 +108,6 @@ class MetricsRequests:
     async def record_space(self, request: RecordSpace) -> Done:
         """The sample waits in memory until the disks are awake anyway."""
         leader = self._leading()
-        await leader.feature_level.check(request)
         leader.space_samples.append(request.sample)
         leader.wake("space samples")
         return Done()

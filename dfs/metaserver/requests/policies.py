@@ -19,7 +19,6 @@ from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
     LARGE_CHUNKS_LEVEL,
-    SHARDS_LEVEL,
     Policy,
     Scheme,
     does_not_fit,
@@ -53,10 +52,7 @@ class PolicyRequests:
         return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
-        """
-        Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little room, and VersionMismatch
-        during an upgrade.
-        """
+        """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little room."""
         leader = self._leading()
         if request.policy is not None:
             self._check(leader, request.policy)
@@ -73,18 +69,6 @@ class PolicyRequests:
         least = policy_for(policy.scheme, machines(leader)).per_machine
         if policy.per_machine < least:
             raise BadRequest(f"{policy.scheme} would need {least} pieces on one machine, not {policy.per_machine}")
-        roster = self._services.roster
-        entries = ((number, roster.entry(number)) for number in roster.numbers() if leader.is_alive(number))
-        older = {number: entry for number, entry in entries if entry is not None and entry.level < SHARDS_LEVEL}
-        if not older or not policy.scheme.is_coded:
-            return
-        names = ", ".join(entry.record.name for entry in list(older.values())[:8])
-        if all(not entry.level and leader.state(number) is NodeState.ALIVE for number, entry in older.items()):
-            raise NotReady(f"the leader is new, and has not heard from {names} yet")
-        raise VersionMismatch(
-            f"{names} must be running, and of a release that knows erasure coding",
-            hint="start or upgrade every chunk server first",
-        )
 
     async def _check_room(self, leader: Leader, request: m.SetPolicy) -> None:
         """A scheme that takes less space is never refused, because each chunk that is converted helps."""
@@ -129,11 +113,11 @@ class PolicyRequests:
 
 def _large_chunk(leader: Leader, scheme: Scheme) -> int:
     """The chunk size for long files, or 0.  A disk takes large chunks only while it has 64 MiB of room, so they are not
-    advised where the disks are small or nearly full.  Nor are they while an older server might have to rebuild them."""
+    advised where the disks are small or nearly full."""
     roster, size = leader.services.roster, leader.services.config.large_chunk
     serving = (number for number in roster.numbers() if leader.state(number) is not NodeState.DEAD)
     entries = [entry for entry in map(roster.entry, serving) if entry is not None]
-    if not scheme.is_coded or any(0 < entry.level < LARGE_CHUNKS_LEVEL for entry in entries):
+    if not scheme.is_coded:
         return 0
     if size >= (row := scheme.data * BLOCK):
         size = -(-size // row) * row  # shards of whole blocks are coded without a copy

@@ -13,7 +13,6 @@ from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.chunks.batches import NO_MAC
 from dfs.metaserver.apply.chunks.stripes import coded_policy
 from dfs.metaserver.apply.files.uploads import check_new, check_shape
-from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.reserved_ids import Granted
 from dfs.metaserver.requests import full_disks
@@ -23,7 +22,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL, SHARD_BATCH_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import FinishOutcome, UploadsFinished, UploadsGranted
 from dfs.protocol.redundancy import Policy, can_be_coded, follows_policy
 from dfs.protocol.values import FileId, Generation, NodeNumber, Target, check_name
@@ -45,24 +44,21 @@ class ReservedRequests:
         self._reserving = Lock()  # requests that need a new range at the same time share one
 
     async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
-        """A writer that offers shards gets disks for copies if there are too few for its scheme, or during an
-        upgrade."""
+        """A writer that offers shards gets disks for copies if there are too few for its scheme."""
         leader, config = self._leading(), self._services.config
         await full_disks.check_members(leader)
         check_replication(request.replication)
         quorum = leader.write_quorum(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
         outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
-        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
+        most = min(MAX_MEDIUM, request.chunk_size)
         latest, fitting, policy = await self._database.look(_fitting, request, most, quorum, by_key=True)
         leader.check()
         reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
-        stripe = self._stripe(leader, reservation, policy, length)
+        stripe = reservation.stripe(0, policy, length) if policy else ()
         nodes = stripe or (reservation.chunk(0, request.replication, length) if fitting else ())
         entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
         targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
-        if any(entry.level < MEDIUM_LEVEL for _, entry in entries):
-            fitting = [at for at in fitting if request.uploads[at].size <= MAX_SMALL]
         ids: list[tuple[FileId, Generation]] = []
         try:
             if fitting and len(targets) >= quorum:
@@ -78,16 +74,6 @@ class ReservedRequests:
         granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes), scheme)
         return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
 
-    def _stripe(self, leader: Leader, reservation: Reservation, policy: Policy | None, length: int) -> Nodes:
-        """Nodes that take a batch of shards, or none."""
-        if policy is None or not leader.feature_level.has(SHARD_BATCH_LEVEL):
-            return ()
-        nodes = reservation.stripe(0, policy, length)
-        if all(entry and entry.level >= SHARD_BATCH_LEVEL for entry in map(self._services.roster.entry, nodes)):
-            return nodes
-        reservation.answered(())
-        return ()
-
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
         """
         Take ``count`` reserved ids, or none at all.  No range is reserved before the inventories show that metadata was
@@ -100,9 +86,9 @@ class ReservedRequests:
             if ids := reserved.take(count, above, leader.now_ms()):
                 return ids
             alive = filter(leader.is_alive, self._services.roster.numbers())
-            command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
-            if not leader.feature_level.allows(command) or not all(map(leader.inventories.may_delete, alive)):
+            if not all(map(leader.inventories.may_delete, alive)):
                 return []
+            command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
             reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
             leader.check()
             return reserved.take(count, above, leader.now_ms())
@@ -115,8 +101,7 @@ class ReservedRequests:
         leader = self._leading()
         command: commands.Command = request
         if reserved := granted_for(leader, request.file_id, request.name):
-            abandon = commands.AbandonReserved(request.file_id, reserved.nodes)
-            command = abandon if leader.feature_level.allows(abandon) else request
+            command = commands.AbandonReserved(request.file_id, reserved.nodes)
         leader.reserved_ids.forget(request.file_id)
         return await self._database.propose(command, m.ReservedAborted)
 

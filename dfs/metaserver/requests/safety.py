@@ -40,10 +40,7 @@ class SafetyRequests:
         return m.Safety(scheme, leader.write_quorum(copies), counted, self._services.config.lowers_quorum)
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
-        """
-        Record a machine's report on its disks.  Only labels that are new become a command, and only once all members
-        are upgraded.  Asking a member that is away whether it is would hold up the steward.
-        """
+        """Record a machine's report on its disks.  Only labels that are new become a command."""
         leader, roster = self._leading(), self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
@@ -55,7 +52,7 @@ class SafetyRequests:
         new = [label for label in report.present if label != known.get(label.name)]
         new += [label for label in report.absent if label.name not in known]
         command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])
-        if command.labels and leader.feature_level.allows(command):
+        if command.labels:
             await self._database.propose(command, m.Done)
         if report.unused != former:  # a start asks for the health next, which must show these folders
             await leader.run("warnings")

@@ -18,6 +18,7 @@ from dfs.metaserver.access.guard import Guard
 from dfs.metaserver.access.session_grants import SessionGrants
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster.raft_transport import RaftTransport
+from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.database import not_leader, translate
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.at_rest import AtRestRequests
@@ -50,7 +51,16 @@ from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NoSpace, NotReady, UnknownRequest
-from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
+from dfs.protocol.interfaces import (
+    LEVEL,
+    OLDEST_LEVEL,
+    IBlockSink,
+    IConnection,
+    IIncomingStream,
+    IOutgoingStream,
+    IService,
+    PeerInfo,
+)
 from dfs.protocol.limits import NEIGHBOUR_LEVEL
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
@@ -78,7 +88,8 @@ class MetaService:
         self.metrics = MetricsRequests(services, self.leading, self._leader)
         self.status = status = StatusRequests(services, raft.status, self._leader, self.metrics.gateways)
         self.guard = Guard(services, audit, self.leading)
-        self.keys = KeyRequests(services, rings, self.leading)
+        self.refusals = Refusals(services.alarms, services.seconds)
+        self.keys = KeyRequests(services, rings, self.refusals, self.leading)
         self._grants = SessionGrants(services, services.clock.now_ms)
         self._space = SpaceRequests(self.leading)
         reserved = ReservedRequests(services, self.leading)
@@ -165,6 +176,8 @@ class MetaService:
 
     def connected(self, connection: IConnection) -> None:
         peer = connection.peer
+        if peer.trusted and peer.level >= OLDEST_LEVEL:
+            self.refusals.forget(peer.name)
         if peer.user:
             self.guard.note_login(peer.user, peer.key, peer.address, token=peer.token)
         elif peer.trusted and peer.role is Role.META:

@@ -18,8 +18,6 @@ from dfs.protocol.messages.sign_on import DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
 
-LEVEL = 6  # from which every member reads session tokens
-
 
 class SignOnRequests:
     """
@@ -52,7 +50,7 @@ class SignOnRequests:
 
     async def temporary_key(self, request: m.GetTemporaryKey, user: m.User) -> m.IssuedKey:
         """Issue a temporary key, which expires no later than the caller's key."""
-        await self._leading().feature_level.require(LEVEL)
+        self._leading()
         accounts = await self._accounts()
         key = self._new(request.key, user.name, request.wish, MAX_LIFETIME_MS)
         if request.token:

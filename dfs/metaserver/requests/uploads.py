@@ -44,7 +44,6 @@ from dfs.protocol.messages import (
 from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
 from dfs.protocol.security.keys import KeyRing, Receipt
 from dfs.protocol.values import (
-    FAST_HASH_LEVEL,
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
     Label,
@@ -229,7 +228,7 @@ class UploadRequests:
         """The upload, with a lower write quorum if disks have died since it began."""
         command = commands.LowerQuorum(file_id, leader.write_quorum(upload.replication))
         is_lower = command.quorum < min(upload.quorum, self._services.config.write_quorum.of(upload.replication))
-        if not (is_lower and leader.feature_level.allows(command)):
+        if not is_lower:
             return upload
         await self._database.propose(command, Changed)
         return evolve(upload, quorum=command.quorum)
@@ -290,8 +289,7 @@ def _signed(
     placements = placed.placements
     if isinstance(upload, UploadRecord) and (quorum := _quorum(leader, upload)) > upload.quorum:
         placements = tuple(evolve(each, quorum=max(each.quorum, min(quorum, len(each.targets)))) for each in placements)
-    if leader.feature_level.has(FAST_HASH_LEVEL):
-        placements = tuple(evolve(each, takes_fast_hashes=True) if each.scheme else each for each in placements)
+    placements = tuple(evolve(each, takes_fast_hashes=True) if each.scheme else each for each in placements)
     return leader.grants.placements(file_id, label, note_for(peer, upload), placements)
 
 

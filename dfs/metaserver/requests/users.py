@@ -65,7 +65,7 @@ class UserRequests:
         return m.NamedPolicyPage(tuple(policies[name] for name in names))
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
-        await self._check_rights_known(request.user)
+        self._leading()
         if request.chosen is not None:
             check_chosen(request.chosen)
         key = self._keys.new(request.lifetime_ms, request.chosen, request.settings)
@@ -79,17 +79,7 @@ class UserRequests:
     ) -> m.Done:
         """The request is the command."""
         self._leading()
-        if isinstance(request, m.ChangeUser):
-            await self._check_rights_known(request.user)
-        if isinstance(request, m.Protect) and request.on and (outdated := self._services.roster.outdated()):
-            sentence = f"an older release, which cannot check logins, runs on {', '.join(outdated[:8])}"
-            raise VersionMismatch(sentence, hint="upgrade all chunk servers first")
         return await self._database.propose(request, m.Done)
-
-    async def _check_rights_known(self, user: m.User) -> None:
-        leader = self._leading()
-        if any(rule.rights & m.Right.MANAGE for rule in user.rules):
-            await leader.feature_level.require(5)
 
     async def list_public(self, request: m.ListPublic, user: m.User) -> m.PublicPage:
         self._leading()

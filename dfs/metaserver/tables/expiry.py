@@ -58,13 +58,11 @@ def rest_ms(rules: Sequence[ExpiryRule]) -> int:
 class Agenda:
     """What the leader has to do for expiry.
 
-    :ivar keeps_times: all members know due times.  Until then each folder that has rules is read whole.
     :ivar unscheduled: the folders whose names have not all got their due times yet.
-    :ivar folders: those that need a look at their ``due_ms``: for their multipart uploads, or at all their names.
+    :ivar folders: those whose multipart uploads need a look at their ``due_ms``.
     :ivar names_ms: when the next name is due.
     """
 
-    keeps_times: bool
     unscheduled: tuple[str, ...]
     folders: tuple[tuple[str, ExpiryRecord], ...]
     names_ms: int | None
@@ -78,31 +76,23 @@ class Agenda:
 
 def agenda(store: IKeyValueStore) -> Agenda:
     """The expiry work that is pending.  It reads the record of each folder that has rules, and no file."""
-    keeps_times, unscheduled, folders, start = Transaction.for_reading(store).has_level(6), [], [], ""
+    unscheduled, folders, start = [], [], ""
     while page := schema.EXPIRY.page(store, queries.MAX_PAGE, start=(start,)):
         for folder, record in page:
-            if keeps_times and record.scheduled != schema.ALL_COUNTED:
+            if record.scheduled != schema.ALL_COUNTED:
                 unscheduled.append(folder)
             prefixes = (rule.prefix for rule in record.expiry.rules if rule.enabled and rule.uploads_after_ms)
-            if not keeps_times or any(schema.OPEN_MULTIPARTS.scan(store, 1, prefix) for prefix in prefixes):
+            if any(schema.OPEN_MULTIPARTS.scan(store, 1, prefix) for prefix in prefixes):
                 folders.append((folder, record))
         start = page[-1][0] + "\0"
     names_ms = next((schema.DUE_NAMES.parse(key)[0] for key, _ in schema.DUE_NAMES.scan(store, 1)), None)
-    return Agenda(keeps_times, tuple(unscheduled), tuple(folders), names_ms)
+    return Agenda(tuple(unscheduled), tuple(folders), names_ms)
 
 
 def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:
     """The first page of the names that are due for expiry."""
     table = schema.DUE_NAMES
     return [table.parse(key)[1] for key, _ in store.scan(table.letter, table.prefix(now_ms + 1), PAGE)]
-
-
-def names_after(store: IKeyValueStore, prefix: str, after: str) -> list[str]:
-    """The next names that have a file or a version."""
-    names, found = history.Names(store, schema.VERSIONS, prefix), list[str]()
-    while len(found) < PAGE and (name := names.after((found[-1] if found else after).encode())) is not None:
-        found.append(name)
-    return found
 
 
 # ---- files

@@ -18,7 +18,7 @@ NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
 
 
 def conversions_walk(state: Transaction) -> WalkRecord | None:
-    """The record of the walk for conversions.  None while some member is too old to keep places and marks."""
+    """The record of the walk for conversions.  None while entries below level 6 are replayed, which keep no marks."""
     return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(6) else None
 
 
@@ -32,12 +32,9 @@ def is_traced(state: Transaction) -> bool:
     return walk is None or walk.stage is not Stage.TRACING
 
 
-def marked(store: IKeyValueStore, check: Check, after: int, limit: int, has_policies: bool) -> list[int]:
-    """The next ids of files that are marked.  While the tables keep no marks, all files count as marked, if there is
-    a policy."""
-    if not has_policies or Transaction.for_reading(store).has_level(6):
-        return [file_id for file_id, _ in schema.MARKS.page(store, limit, check, start=(check, after + 1))]
-    return [schema.file_id_of(key) for key, _ in schema.FILES.scan(store, limit, after=after.to_bytes(8))]
+def marked(store: IKeyValueStore, check: Check, after: int, limit: int) -> list[int]:
+    """The next ids of files that are marked."""
+    return [file_id for file_id, _ in schema.MARKS.page(store, limit, check, start=(check, after + 1))]
 
 
 def first_unfinished(store: IKeyValueStore) -> int:

@@ -116,9 +116,8 @@ class Chunk:
                 self.refused.append(error)
 
     async def _register(self, connection: IConnection) -> None:
-        request = m.Register(
-            self.name, self.address, self.incarnation, self.boot, self.rack, 1 << 40, self.free, self.number
-        )
+        who = self.name, self.address, self.incarnation, self.boot, self.rack
+        request = m.Register(*who, 1 << 40, self.free, self.number, available=self.free)
         registered = await connection.call(request, 5.0)
         assert isinstance(registered, m.Registered)
         self.node = registered.node
@@ -134,6 +133,7 @@ class Chunk:
                 boot=self.boot,
                 total=1 << 40,
                 free=self.free,
+                available=self.free,
                 used=0,
                 chunks=0,
                 quarantined=0,

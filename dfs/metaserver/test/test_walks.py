@@ -39,7 +39,6 @@ class WalkCase(SynchronousTestCase):
         self.cluster.start(chunks=4)
         self.addCleanup(self.cluster.stop)
         self.run_for = self.cluster.world.run
-        self.until(lambda: self.leader.feature_level.has(6))
 
     @property
     def leader(self):

@@ -4,6 +4,7 @@
 
     dial           open a connection and prove who speaks
     listen         take connections, up to a bound
+    floor          before an upgrade: whether the other servers are new enough
     link           one connection that is opened again whenever it ends
     pool           connections for streams of bytes, kept for a while
     tickets        a client's pool, whose connections prove a ticket from metadata

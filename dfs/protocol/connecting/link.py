@@ -150,7 +150,7 @@ class Link(Service):
             _log.warn("not connected for {seconds} s: {reason}", seconds=seconds, reason=error.message)
         if isinstance(error, _REFUSALS):
             if self.last_error is None or self.last_error.message != error.message:
-                _log.warn("{address} refuses this server: {reason}", address=self.address, reason=error.message)
+                _log.warn("no connection to {address}: {reason}", address=self.address, reason=error.message)
             self.last_error = error
             self._refused(error)
             self._disconnected(error)

@@ -32,6 +32,7 @@ class ServerFactory(Factory):
     :ivar secret_of: gives the secret of a client's claim and session token, or raises DFSError.
     :ivar refused: is told the claim and the address of each login that was denied.
     :ivar refused_node: is told the name that a refused node gave, and the number of its cluster key.
+    :ivar refused_old: is told the name of a server that is too old, and a sentence that says so.
     """
 
     noisy = False
@@ -49,6 +50,7 @@ class ServerFactory(Factory):
         self.secret_of: Callable[[Claim, bytes], bytes] = no_logins
         self.refused: Callable[[Claim, str], None] = lambda claim, address: None
         self.refused_node: Callable[[str, int], None] = lambda name, key: None
+        self.refused_old: Callable[[str, str], None] = lambda name, sentence: None
         self._runtime = runtime
         self._service = service
         self._cluster_time = cluster_time
@@ -77,6 +79,8 @@ class ServerFactory(Factory):
 
         def ended(reason: DFSError) -> None:
             self.connections.pop(connection, None)
+            if handshake.is_too_old:
+                self.refused_old(handshake.their_name, reason.message)
             if handshake.claim is None or handshake.established or not isinstance(reason, Forbidden):
                 return
             if not handshake.claim.user:

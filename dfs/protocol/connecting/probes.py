@@ -12,7 +12,7 @@ from collections.abc import Callable
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from dfs.protocol.errors import CHECK_MTU, DeadlinePassed, DFSError, Unavailable, UnknownRequest
+from dfs.protocol.errors import CHECK_MTU, DeadlinePassed, DFSError, Unavailable
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.limits import ECHO_LENGTH
 from dfs.protocol.messages import Echo
@@ -89,6 +89,6 @@ class Probes:
 
         try:
             await connection.call(Echo(bytes(ECHO_LENGTH)), timeout).addBoth(close)
-        except (DeadlinePassed, UnknownRequest) as error:
-            return isinstance(error, UnknownRequest)  # an older server has read all of it
+        except DeadlinePassed:
+            return False
         return True

@@ -82,7 +82,7 @@ class TicketPool(BulkPool):
         """
         self._asking -= 1
         if isinstance(answer, Ticket):
-            self._ticket = Credential(answer.claim, answer.secret, optional=not answer.protected)
+            self._ticket = Credential(answer.claim, answer.secret)
             self._issued = self._runtime.reactor.seconds()
         wanting, self._wanting = self._wanting, []
         for answered in wanting:  # one that was cancelled ignores this

@@ -16,9 +16,9 @@ names no secret, and is done after WELCOME.  Either side that is not content sen
 
 All later frames are sealed, unless both sides name the same loopback connection: then no relay is between them.
 
-Releases before Noise ignore everything after the founding.  With such a node, both sides send a MAC of the two bodies
-in PROOF, the dialer first.  An attacker cannot force two newer nodes into that mode, because the MACs cover what was
-cut off.  A client with a login never continues without Noise.
+A server below OLDEST_LEVEL is refused, whichever side dials.  A client of any release is let in.  So is a command that
+holds the cluster key, such as `dfs key`.  That of 0.1.0 knows no Noise: it sends a MAC of the two bodies in PROOF, and
+gets one back.  This side never dials in that way.
 
 Hello body (also of WELCOME), big endian::
 
@@ -56,7 +56,7 @@ from dfs.codec.fields import U8, U64, Bytes16, Bytes32, Raw, Text
 from dfs.codec.record import record
 from dfs.protocol.connection.frames import Frame, FrameType, encode_frame
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenied, VersionMismatch, WrongCluster
-from dfs.protocol.interfaces import Identity
+from dfs.protocol.interfaces import OLDEST_LEVEL, RELEASE_OF_LEVEL, Identity
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.messages.keys import Claim, ClaimKind
 from dfs.protocol.messages.users import SessionToken
@@ -72,6 +72,7 @@ ENTROPY_LENGTH = NONCE_LENGTH + DH_LENGTH
 _VERSIONS = slice(4, 6)
 _FIRST_LENGTH = DH_LENGTH + TAG_LENGTH
 _SECOND_LENGTH = _FIRST_LENGTH + 32
+_OF_RAFT = (Purpose.RAFT, Purpose.SNAPSHOT)
 _CLIENTS_PROVE = {Role.META: (ClaimKind.USER, ClaimKind.TEMPORARY), Role.CHUNK: (ClaimKind.TICKET,)}
 
 
@@ -136,7 +137,7 @@ class State(enum.Enum):
     HELLO = "hello"
     WELCOME = "welcome"
     PROOF = "proof"
-    MAC = "mac"  # the proof of a release before Noise
+    MAC = "mac"  # the proof of 0.1.0, which knows no Noise
     DONE = "done"
 
 
@@ -203,6 +204,7 @@ class Handshake:
 
     :ivar loopback: see Terms; set it before the first frame.
     :ivar claim: the dialer's, proven or not.
+    :ivar is_too_old: the peer was refused as a server below OLDEST_LEVEL.  A dialer has shown its key by then.
     """
 
     def __init__(
@@ -222,7 +224,7 @@ class Handshake:
         self._noise: HandshakeState | None = None
         self._ciphers: tuple[CipherState, CipherState] | None = None
         self._terms, self._token = Terms(), b""  # theirs
-        self.loopback = ""
+        self.loopback, self.is_too_old = "", False
         self.claim: Claim | None = None
         self._dialer = dialer
         self._my_founding = identity.founding or UNKNOWN
@@ -243,7 +245,6 @@ class Handshake:
         self._theirs = self._mine
         self._version = 0
         self._proofs = Proofs(b"", b"")
-        self._sent = b""
         self.state = State.WELCOME if dialer else State.HELLO
         self.established: Established | None = None
 
@@ -261,22 +262,20 @@ class Handshake:
     def start(self) -> bytes:
         """The dialer's first frame."""
         credential = self._credential if self._keys is None else self._keys.credential(Claim(ClaimKind.NODE))
-        if credential is None or not self._level:
-            self._sent = self._body(self._mine)
-        else:
-            self.claim = credential.claim
-            prologue = self._body(self._mine, self.claim)
-            if credential.token:
-                prologue += _TOKEN.encode(_Token(credential.token))
-            self._noise = HandshakeState(True, credential.secret, prologue, self._ephemeral)
-            self._sent = prologue + self._noise.write_message()
-        return encode_frame(FrameType.HELLO, 0, 0, self._sent)
+        if credential is None:
+            return encode_frame(FrameType.HELLO, 0, 0, self._body(self._mine))
+        self.claim = credential.claim
+        prologue = self._body(self._mine, self.claim)
+        if credential.token:
+            prologue += _TOKEN.encode(_Token(credential.token))
+        self._noise = HandshakeState(True, credential.secret, prologue, self._ephemeral)
+        return encode_frame(FrameType.HELLO, 0, 0, prologue + self._noise.write_message())
 
     def receive(self, frame: Frame) -> bytes:
         """Take the peer's next frame; return what to send."""
         if frame.type is FrameType.FAILURE:
             raise decode_error(frame.code, frame.body)
-        expected, step = _STEPS[self._dialer, self.state]
+        expected, step = _STEPS[self.state]
         if frame.type is not expected:
             raise BadRequest(f"received {frame.type.name} during Hello, but expected {expected.name}")
         try:
@@ -285,8 +284,7 @@ class Handshake:
             raise self._wrong_secret() from None
 
     def _body(self, hello: Hello, claim: Claim | None = None) -> bytes:
-        terms = _TERMS.encode(Terms(self._level, self.loopback, claim)) if self._level else b""
-        return _CODEC.encode(hello) + self._my_founding + terms
+        return _CODEC.encode(hello) + self._my_founding + _TERMS.encode(Terms(self._level, self.loopback, claim))
 
     def _hello_came(self, body: bytes) -> bytes:
         self._read(body)
@@ -303,6 +301,7 @@ class Handshake:
         if self.claim is not None:
             noise = HandshakeState(False, self._secret(self.claim), body[:-_FIRST_LENGTH], self._ephemeral)
             noise.read_message(body[-_FIRST_LENGTH:])
+            self._check_level()
             welcome += noise.write_message(hashlib.sha256(welcome).digest())
             self._ciphers = noise.split()
             self.state = State.PROOF
@@ -325,8 +324,10 @@ class Handshake:
         self._read(body)
         check_name(self._theirs.name, self._mine.expect)
         check_listener(self._mine.purpose, self._theirs)
-        if self._noise is None or not self._terms.level:
-            return self._go_on_without_noise(body)
+        self._check_level()
+        if self._noise is None:
+            self._finish(trusted=False)
+            return b""
         if self._noise.read_message(body[-_SECOND_LENGTH:]) != hashlib.sha256(body[:-_SECOND_LENGTH]).digest():
             raise NotAuthentic
         sending, _ = self._ciphers = self._noise.split()
@@ -340,27 +341,12 @@ class Handshake:
         self._finish(trusted=self._theirs.keyed)
         return b""
 
-    def _go_on_without_noise(self, welcome: bytes) -> bytes:
-        if self._credential is not None and not self._credential.optional:
-            raise VersionMismatch(
-                f"{self._theirs.name} cannot check a login: it runs an older release, or is an impostor",
-                hint="upgrade it; a client with a login refuses servers that cannot check it",
-            )
-        self.claim = None
-        if not self._mine.keyed:
-            self._finish(trusted=False)
-            return b""
-        if not self._theirs.keyed:
-            raise Forbidden(f"{self._theirs.name} cannot prove that it belongs to this cluster")
-        self._proofs = proofs(self._first_key(), self._mine.nonce + self._theirs.nonce, self._sent, welcome)
-        self.state = State.MAC
-        return encode_frame(FrameType.PROOF, 0, 0, self._proofs.dialer)
-
     def _mac_came(self, body: bytes) -> bytes:
-        if not same_mac(body, self._proofs.listener if self._dialer else self._proofs.dialer):
+        if not same_mac(body, self._proofs.dialer):
             raise NotAuthentic
+        self._check_level()
         self._finish(trusted=True)
-        return b"" if self._dialer else encode_frame(FrameType.PROOF, 0, 0, self._proofs.listener)
+        return encode_frame(FrameType.PROOF, 0, 0, self._proofs.listener)
 
     def _read(self, body: bytes) -> None:
         if body[:4] != MAGIC:
@@ -371,7 +357,7 @@ class Handshake:
         self._version = check_version(mine, *body[_VERSIONS])  # first: what follows may be of a later version
         try:
             self._theirs, length = _CODEC.decode_first(body)
-            if self._level and (tail := body[length + FOUNDING_LENGTH :]):
+            if tail := body[length + FOUNDING_LENGTH :]:
                 self._terms, end = _TERMS.decode_first(tail)
                 if self._terms.claim and self._terms.claim.kind is ClaimKind.TEMPORARY:
                     self._token = _TOKEN.decode_first(tail[end:])[0].token
@@ -383,8 +369,19 @@ class Handshake:
         self._their_founding = body[length : length + FOUNDING_LENGTH] or UNKNOWN
         check_founding(self._my_founding, self._their_founding, self._theirs.name)
 
+    def _check_level(self) -> None:
+        """Refuse a server below the floor.  Commands with the cluster key dial in the role META, but not for Raft."""
+        theirs, level = self._theirs, self._terms.level
+        if level < OLDEST_LEVEL and (self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT):
+            self.is_too_old = True
+            release, oldest = RELEASE_OF_LEVEL.get(level, f"of level {level}"), RELEASE_OF_LEVEL[OLDEST_LEVEL]
+            raise VersionMismatch(
+                f"{theirs.name} runs dfs {release} and needs an upgrade to {oldest} or later",
+                hint="upgrade the servers before clients and gateways; see doc/upgrades.md",
+            )
+
     def _check_purpose(self) -> None:
-        if self._theirs.purpose in (Purpose.RAFT, Purpose.SNAPSHOT) and self._theirs.role is not Role.META:
+        if self._theirs.purpose in _OF_RAFT and self._theirs.role is not Role.META:
             raise Forbidden(f"only metadata servers open {self._theirs.purpose.name} connections")
 
     def _ring(self) -> KeyRing:
@@ -393,7 +390,7 @@ class Handshake:
         return self._keys
 
     def _first_key(self) -> bytes:
-        """Cluster key 0, the only key that releases before Noise can hold."""
+        """Cluster key 0, the only key that 0.1.0 can hold."""
         key = self._ring().secrets.get(0)
         if key is None:
             raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the current key file")
@@ -422,11 +419,10 @@ class Handshake:
         )
 
 
-_STEPS: dict[tuple[bool, State], tuple[FrameType, Callable[[Handshake, bytes], bytes]]] = {
-    # (we dialed, state): what must come, what it does
-    (False, State.HELLO): (FrameType.HELLO, Handshake._hello_came),
-    (False, State.PROOF): (FrameType.PROOF, Handshake._proof_came),
-    (False, State.MAC): (FrameType.PROOF, Handshake._mac_came),
-    (True, State.WELCOME): (FrameType.WELCOME, Handshake._welcome_came),
-    (True, State.MAC): (FrameType.PROOF, Handshake._mac_came),
+_STEPS: dict[State, tuple[FrameType, Callable[[Handshake, bytes], bytes]]] = {
+    # state: what must come, what it does
+    State.HELLO: (FrameType.HELLO, Handshake._hello_came),
+    State.WELCOME: (FrameType.WELCOME, Handshake._welcome_came),
+    State.PROOF: (FrameType.PROOF, Handshake._proof_came),
+    State.MAC: (FrameType.PROOF, Handshake._mac_came),
 }

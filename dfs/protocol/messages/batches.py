@@ -4,9 +4,9 @@ A file is small if it has at most ``MAX_SMALL`` bytes, so one chunk or none.  Ea
 own: a part that is refused takes none of the others along.  The whole batch is one operation: asked again it is
 answered as before, part by part, and nothing of it is done twice.
 
-A *medium* file has one chunk of more than ``MAX_SMALL`` and at most ``MAX_MEDIUM`` bytes.  ReserveUploads grants it
-only where the metadata servers and all targets have MEDIUM_LEVEL.  Otherwise it is uploaded like a large file.
-In a coded folder its writer sends shards (PutShards) and commits them (FinishCodedUploads), from SHARD_BATCH_LEVEL on.
+A *medium* file has one chunk of more than ``MAX_SMALL`` and at most ``MAX_MEDIUM`` bytes.  It is uploaded like a large
+file if ReserveUploads does not grant it.  In a coded folder its writer sends shards (PutShards) and commits them
+(FinishCodedUploads).
 """
 
 from __future__ import annotations
@@ -301,8 +301,7 @@ class WantedChunk:
 
 @record
 class GetChunks:
-    """Asks for at most ``MAX_TOGETHER`` chunks of one server, of at most ``MAX_BATCH`` bytes in all.  A server below
-    MEDIUM_LEVEL refuses each chunk that is not small."""
+    """Asks for at most ``MAX_TOGETHER`` chunks of one server, of at most ``MAX_BATCH`` bytes in all."""
 
     chunks: Annotated[tuple[WantedChunk, ...], AtMost(MAX_TOGETHER)]
 

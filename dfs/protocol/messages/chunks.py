@@ -67,7 +67,7 @@ class JobKind(enum.IntEnum):
 
 
 PROBE_FILE = FileId(0)
-"""No file has this id.  An order to copy it only asks for a connection to the target.  Older servers refuse it."""
+"""No file has this id.  An order to copy it only asks for a connection to the target."""
 
 MAX_PIECES = 2 * MAX_REPLICATION  # sources or outputs of one job
 

@@ -11,15 +11,10 @@ from dfs.disk.probe import Condition, DiskState, Probe
 from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, Sentence
 from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
 
-DISK_LEVEL = 5  # from this level on a peer knows DiskInfo
-VERSION_LEVEL = 6  # from this level on a server tells its version
 MAX_FOLDER = 1024
 
 ProgramVersion = Annotated[str, Text(64)]
 """As `dfs --version` prints it, or "" if it is not known."""
-
-VERSION_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0"}
-"""The releases that do not tell their version, by the feature level in their Hello."""
 
 
 class DamageKind(enum.IntEnum):

@@ -12,7 +12,6 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_META_MEMBERS
 from dfs.protocol.values import NodeName
 
-NOISE_LEVEL = 4  # from this level on a node knows Noise, tickets and rings
 MAX_RING_LENGTH = 512
 MAX_REVOKED = 1024
 
@@ -50,10 +49,7 @@ class GetTicket:
 
 @frozen
 class Ticket:
-    """
-    A client's credential for chunk servers.  In a ``protected`` cluster all of them know tickets, so one that seems not
-    to is an impostor.
-    """
+    """A client's credential for chunk servers.  Only clients of 0.4.0 and earlier read ``protected``."""
 
     claim: Claim
     protected: bool
@@ -112,8 +108,8 @@ class RingHolder:
 @record
 class RingHolders:
     """
-    Which version of the key ring each node holds.  ``outdated``: the nodes of a release without rings.  ``resealed``:
-    no user's key is sealed with another cluster key than the current one.
+    Which version of the key ring each node holds.  ``resealed``: no user's key is sealed with another cluster key than
+    the current one.  ``outdated``: the servers of 0.1.0, which only a leader of 0.4.0 or earlier admits.
     """
 
     holders: Annotated[tuple[RingHolder, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]

@@ -54,10 +54,11 @@ class ProblemKind(enum.StrEnum):
     BROKEN_LINK = "broken-link"  # both chunk servers
     MTU = "mtu"  # both chunk servers
     RETIRED_KEY = "retired-key"  # the server
+    TOO_OLD = "too-old"  # the server; of a problem, none
     GATEWAY = "gateway"  # its name
     MIRROR = "mirror"  # its name
     PROVIDER = "provider"  # the name of the OpenID Connect provider
-    OTHER = "other"  # an alarm of an older or a newer release
+    OTHER = "other"  # an alarm of a newer release
 
 
 @record

@@ -12,7 +12,6 @@ from dfs.protocol.messages.health import MAX_FOLDER
 from dfs.protocol.values import Name, NodeName
 from dfs.runtime.units import format_size
 
-SPACE_LEVEL = 6  # from this level on a peer knows the marks of dfs.disk.marks
 MAX_FILLED = 64
 FILLED_IN_A_HINT = 4
 

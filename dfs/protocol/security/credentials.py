@@ -15,14 +15,10 @@ TICKET_LIFETIME = 600.0
 
 @frozen
 class Credential:
-    """
-    A claim, and the secret that proves it.  ``optional``: a listener of a release before Noise is spoken to all the
-    same, in the clear.  ``token`` is the session token of a temporary key.
-    """
+    """A claim, and the secret that proves it.  ``token`` is the session token of a temporary key."""
 
     claim: Claim
     secret: bytes = field(repr=False)
-    optional: bool = False
     token: bytes = b""
 
     @classmethod

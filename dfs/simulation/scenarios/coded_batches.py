@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.metaserver.leader.leader import Leader
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, SHARD_BATCH_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import Properties
@@ -104,16 +104,6 @@ async def disk_away(env: Environment) -> None:
     env.cluster.start()
     await env.cluster.wait_ready()
     await converted(env)
-
-
-async def older_server(env: Environment) -> None:
-    """While a chunk server does not know batches of shards, the files get copies."""
-    leader, client = await warmed(env)
-    entry = leader.services.roster.entry(1)
-    assert entry is not None
-    entry.level = SHARD_BATCH_LEVEL - 1
-    (name,) = await put_all(env, client, [MEDIUM], "d/older/")
-    check(await forms(client, name) == "c", "it was not stored as copies")
 
 
 async def server_hangs(env: Environment) -> None:
@@ -254,7 +244,6 @@ SCENARIOS = (
     Scenario("S68", "bytes in memory are coded at every length", every_length, SIX),
     Scenario("S68", "a batch of shards is stored or replaced", plainly, SIX),
     Scenario("S68", "a disk is away for a batch of shards", disk_away, SIX),
-    Scenario("S39", "a chunk server knows no batches of shards", older_server, SIX),
     Scenario("S68", "a server hangs under a batch of shards", server_hangs, SIX),
     Scenario("S60", "coded files are read together", read_together, SIX),
     Scenario("S68", "two coded files want one name", one_name_twice, SIX),

@@ -23,7 +23,6 @@ from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, Status
-from dfs.protocol.messages.table import for_level
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
@@ -85,9 +84,6 @@ class StatusTests(SynchronousTestCase):
         members = ", ".join(self.cluster.meta)
         self.assertIn(f"version {__version__} on {members}\n        10.0.1 on {disks}\n", self.shown(seen))
         self.assertIn(" to 10.0.1, one at a time.", self.shown(seen))
-
-        views = tuple(for_level(view, 5) if view.node == seen.leader else view for view in seen.views)
-        self.assertIn(f"10.0.1 on {disks}\n", self.shown(evolve(seen, views=views)))
 
     def test_slow_members(self) -> None:
         """A leader or a follower that answers late, as under load, is no problem."""
@@ -197,10 +193,6 @@ class StatusTests(SynchronousTestCase):
         leader = next(view for view in views if view.node == view.leader)
         alarms = {view.node: (f"{view.node}: little room", "chunk-1: of a former leadership") for view in views}
         others = [alarms[view.node][0] for view in views if view is not leader]
-        older = [evolve(view, alarms=alarms[view.node]) for view in views]
-        typed = [
-            evolve(view, typed_alarms=tuple(Alarm("disk", each.partition(":")[0], each) for each in view.alarms))
-            for view in older
-        ]
-        for given in (older, typed):
-            self.assertEqual(merge(given)["alarms"], [*alarms[leader.node], *others])
+        typed = {node: tuple(Alarm("disk", each.partition(":")[0], each) for each in alarms[node]) for node in alarms}
+        given = [evolve(view, typed_alarms=typed[view.node]) for view in views]
+        self.assertEqual(merge(given)["alarms"], [*alarms[leader.node], *others])

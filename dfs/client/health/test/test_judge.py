@@ -393,12 +393,20 @@ class ProblemTests(SynchronousTestCase):
         for given in (facts("suspect"), facts("maintenance"), served("unheard"), facts(chunks=5)):
             self.assertEqual(identities(given), [])
 
+    def test_too_old(self):
+        """Servers that are refused as too old are one problem.  The advice neither gives them up nor recovers."""
+        for state in {}, NO_LEADER:
+            given = served("dead", "dead", hosts="abcc", silent=[0, 1], **state)
+            layout = given.layout
+            old = [("too-old", each.name) for each in (*layout.disks[:2], *layout.members[:2])]
+            given = evolve(given, alarms=alarms(*old))
+            self.assertEqual(identities(given), [("too-old", ""), *[("no-leader", "")] * bool(state)])
+            self.assertIn("Upgrade dfs on nasa and nasb", judge(given).problems[0].sentence)
+            self.assertEqual(commands(given), [])
+
     def test_identity_of_alarms(self):
-        """Mirrors whose names differ by a figure are two problems.  The figures of an older server's alarm, and a
-        kind of a newer one, do no harm."""
+        """Mirrors whose names differ by a figure are two problems.  A newer server's kind of alarm does no harm."""
         self.assertEqual(len(identities(facts(alarms=alarms(("mirror", "2025"), ("mirror", "2026"))))), 2)
-        one, two = (facts(alarms=(Alarm("other", "", f"a holds {text}"),)) for text in ("1 replica", "12 replicas"))
-        self.assertEqual(identities(one), identities(two))
         self.assertEqual(identities(facts(alarms=alarms(("novel", "a")))), [("other", "novel a")])
 
     def test_hardware(self):

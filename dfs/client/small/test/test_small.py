@@ -19,7 +19,6 @@ from dfs.protocol.errors import (
     FileNotFound,
     NoSpace,
     Unavailable,
-    UnknownRequest,
     UploadGone,
 )
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_STRANGER_BODY, MAX_TOGETHER
@@ -201,17 +200,3 @@ class SmallFileTests(SynchronousTestCase):
         for wrong in (-1, 1 << 64):
             self.failureResultOf(Deferred.fromCoroutine(self.client.delete(file_id=wrong)), BadRequest)
         self.assertEqual([info.name for info in self.delete_all("a")], ["a"])
-
-    def test_deleted_by_older_metadata(self) -> None:
-        """Where metadata knows no batches each file is deleted alone (S39)."""
-        self.all_of({"a": b"1"})
-        self.metadata.faults = {m.DeleteFiles: [UnknownRequest("what?")]}
-        self.assertEqual([info.name for info in self.delete_all("a")], ["a"])
-        self.assertEqual(len(self.metadata.of(m.DeleteFile)), 1)
-
-    def test_older_metadata(self) -> None:
-        """Where metadata knows no batches a file goes alone (S39)."""
-        self.metadata.faults = {m.CreateUploads: [UnknownRequest("what?")]}
-        self.assertEqual(self.all_of({"a": b"1"})["a"].size, 1)
-        self.assertEqual(self.content("a"), b"1")
-        self.assertEqual(len(self.metadata.of(m.CreateUpload)), 1)

@@ -14,7 +14,7 @@ from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
-from dfs.client.sync.sides import is_admin, open_service
+from dfs.client.sync.sides import open_service
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
@@ -33,7 +33,7 @@ async def run_import(
 
     Raises DFSError, CommandFailed, UsageError.
     """
-    if not await is_admin(client):
+    if not (await client.users.whoami()).user.admin:
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
     async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime) as service:

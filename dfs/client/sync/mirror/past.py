@@ -13,13 +13,12 @@ from datetime import UTC, datetime
 
 from attrs import evolve, frozen
 
-from dfs.client.errors import BadRequest, BadTime, HistoryGone
+from dfs.client.errors import BadTime, HistoryGone
 from dfs.client.health.words import count
 from dfs.client.sync.mirror.places import BucketPlace, FolderPlace, Place
 from dfs.client.sync.mirror.state import OWN_FILES, STATE, State, StateDamaged
 from dfs.client.sync.objects import is_repaired
 from dfs.client.times import parse_time, show_time
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import HistorySettings, Moment, Schedule
 from dfs.protocol.messages.folders import top_folder
 
@@ -53,10 +52,7 @@ async def begin(place: Place) -> None:
     if not isinstance(place, FolderPlace) or place.prefix != top_folder(place.prefix):
         return
     if not (await _history(place)).schedules and (await place.client.users.whoami()).user.admin:
-        try:
-            await place.client.history.configure(place.prefix, schedules=SCHEDULES)
-        except (BadRequest, UnknownRequest):  # older servers take snapshots only by the clock
-            await place.client.history.configure(place.prefix, schedules=_by_clock(SCHEDULES))
+        await place.client.history.configure(place.prefix, schedules=SCHEDULES)
 
 
 async def keep(place: Place, is_finished: bool) -> Past:

@@ -27,7 +27,6 @@ from dfs.protocol.errors import (
     FileExists,
     Forbidden,
     InternalError,
-    MalformedMessage,
     NoSpace,
     QuorumFailed,
     SessionExpired,
@@ -279,14 +278,6 @@ class RetryTests(UploadCase):
         self.upload(sample(3 * CHUNK))
         asked = {(request.avoid, request.preference.failed) for request in self.metadata.of(m.ReplaceChunk)}
         self.assertEqual(asked, {(("chunk-1",), ("chunk-1",)), ((), ("chunk-1",))})
-        self.assertEqual(self.stored(), sample(3 * CHUNK))
-
-    def test_older_leader(self) -> None:
-        """A leader that cannot read a preference is asked without one from then on."""
-        self.cluster.servers["chunk-1"].down = Disconnected("refused")
-        self.metadata.faults[m.ReplaceChunk] = [MalformedMessage("malformed ReplaceChunk")]
-        self.upload(sample(3 * CHUNK))
-        self.assertEqual({request.preference for request in self.metadata.of(m.ReplaceChunk)[1:]}, {None})
         self.assertEqual(self.stored(), sample(3 * CHUNK))
 
     def test_lost_answer_is_no_second_copy(self) -> None:

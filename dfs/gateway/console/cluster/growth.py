@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 import shlex
-from contextlib import suppress
 
 from attrs import asdict
 
@@ -15,8 +14,7 @@ from dfs.client.health.room import LEAST_HOURS, RATE_HOURS, used_space
 from dfs.client.health.words import DAY, HOUR, MINUTE, rounded
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError
-from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.messages import SpaceSample, Trends
+from dfs.protocol.messages import SpaceSample
 from dfs.runtime.units import format_size
 
 HORIZON = 5 * 365 * DAY
@@ -47,9 +45,7 @@ def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | N
 
 
 async def overview(call: Call) -> Document:
-    health, trends = await call.services.health(), Trends((), ())
-    with suppress(UnknownRequest):  # the leader is not upgraded yet
-        trends = await call.fs.monitor.trends()
+    health, trends = await call.services.health(), await call.fs.monitor.trends()
     layout, now = health.layout, call.services.runtime.wall_time()
     present = SpaceSample(int(now // HOUR), used_space(layout, health.healing.bytes if health.healing else 0))
     samples = [*(each for each in trends.space if each.hour < present.hour), present]

@@ -24,7 +24,7 @@ from dfs.gateway.console.cluster.events import lately
 from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
-from dfs.protocol.errors import DFSError, Unavailable, UnknownRequest
+from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import NodeChange, Overview, Right, User
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
@@ -119,9 +119,8 @@ class SafetyPage:
 
     async def _look(self) -> None:
         fs = await self._services.client()
-        health, overview = await self._services.health(), None
-        with suppress(UnknownRequest):  # the leader is not upgraded yet
-            overview = await fs.monitor.overview() if health.healing else None
+        health = await self._services.health()
+        overview = await fs.monitor.overview() if health.healing else None
         if overview is not None:
             self._picture, self._mirrors = self._draw(health, overview), picture.mirrors(health)
         self._is_stale, self._health = overview is None, health

@@ -3,7 +3,6 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import BadRequest
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
@@ -115,21 +114,6 @@ class SenderTests(NotifierCase):
         self.assertEqual(self.told(), [("b", "began", "disk")])
         self.cluster.start()
         self.assertEqual(self.told(), [("b", "ended", "disk")])
-
-    def test_older_leader(self):
-        """A leader that refuses a poll with all-clears is asked without them, so the sender still sees its targets."""
-        poll = Monitor.poll_notifications
-
-        async def refusing(monitor, request):
-            if request.owed:
-                raise BadRequest("too many bytes")
-            return await poll(monitor, request)
-
-        self.patch(Monitor, "poll_notifications", refusing)
-        self.crash("chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
-        self.cluster.run(self.notify.add(HOOK + "second"))
-        self.assertEqual(self.told(), [("a", "began", "disk")])
 
     def test_filling_disks(self):
         """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""

@@ -11,7 +11,6 @@ from attrs import evolve, field, frozen
 from dfs.gateway.http import Request
 from dfs.gateway.s3.auth import signature_v2
 from dfs.gateway.s3.auth.signature import (
-    ALGORITHM,
     UNSIGNED,
     Signature,
     read_form_signature,
@@ -21,7 +20,7 @@ from dfs.gateway.s3.auth.signature import (
 )
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.services import Services
-from dfs.protocol.errors import PermissionDenied, UnknownRequest
+from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 
@@ -127,12 +126,8 @@ async def _signer(services: Services, signature: Signature, *places: Mapping[str
 async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes], signature: str) -> str:
     users, tried = (await services.client()).users, []
     for text in texts:
-        try:
-            if known := await _of_known_key(users.check_signature(access_key, text, signature)):
-                return known
-        except UnknownRequest:
-            sentence = f"Signature Version 2 needs newer metadata servers; until then use {ALGORITHM}"
-            raise S3Error("InvalidRequest", sentence) from None
+        if known := await _of_known_key(users.check_signature(access_key, text, signature)):
+            return known
         tried.append(text.decode("latin-1"))
     sentence = "the signature does not match: check the secret key, and send the Content-Type that was signed"
     raise S3Error("SignatureDoesNotMatch", sentence, StringToSign=tried[0])

@@ -43,7 +43,7 @@ class WalksCase(PastCase):
         self.bench.do(c.KeepPlace(Walker.CONVERSIONS, evolve(self.kept(), stage=Stage.RESTING, due_ms=10**12)))
 
     def review(self):
-        for file_id in walks.marked(self.tables, Check.SCHEME, 0, 1000, True):
+        for file_id in walks.marked(self.tables, Check.SCHEME, 0, 1000):
             found = conversions.walk(self.tables, (file_id, 0), True)
             for _, _, copies in found.recounted:
                 self.bench.do(c.SetCopies(copies, (c.Place(file_id, 0),)))

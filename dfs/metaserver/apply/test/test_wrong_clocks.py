@@ -168,7 +168,7 @@ class ExpiryTests(ClockCase):
 
     def expired(self):
         """How many files the leader finds.  The rule agrees with it, whichever files it is asked about."""
-        names, now_ms = expiry.names_after(self.tables, "a/", ""), self.bench.machine.head.time_ms
+        names, now_ms = [info.name for info in self.files()], self.bench.machine.head.time_ms
         found = expiry.expired_files(self.tables, self.rules, names, now_ms)
         everything = tuple(info.file_id for info in self.files())
         self.assertEqual(self.bench.do(c.ExpireFiles("a/", self.right() + self.error, everything)).count, len(found))

@@ -120,6 +120,7 @@ class IdleTests(SynchronousTestCase):
     def test_power_cut(self) -> None:
         """After a power cut the idle time counts as an outage."""
         self.world.run(30.0)
+        self.began_ms = self.leader.server._machine.time[0]  # type: ignore[union-attr]
         for meta in self.cluster.metas:
             meta.host.crash()
             meta.restart()

@@ -6,15 +6,16 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.metaserver.apply.table import level_needed
 from dfs.metaserver.cluster import feature_level
-from dfs.metaserver.cluster.feature_level import RELEASED
+from dfs.metaserver.cluster.identity import members
 from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, SessionExpired, UnknownRequest
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.interfaces import OLDEST_LEVEL
 
-NEXT = RELEASED + 1
+NEXT = OLDEST_LEVEL + 1
 
 
 class FeatureLevelTests(SynchronousTestCase):
@@ -22,11 +23,10 @@ class FeatureLevelTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.older: set[str] = set()
-        understood = MetaService.understood
 
         async def asked(service, request: m.GetUnderstood) -> m.Understood:
             is_older = service.services.config.node in self.older
-            return m.Understood(RELEASED) if is_older else await understood(service, request)
+            return m.Understood(feature_level.OLDEST_LEVEL if is_older else NEXT)
 
         self.patch(MetaService, "understood", asked)
         self.patch(feature_level, "LEVEL", NEXT)
@@ -43,7 +43,7 @@ class FeatureLevelTests(SynchronousTestCase):
         self.older = {meta.name for meta in self.cluster.metas}
         self.cluster.start()
         leader = self.cluster.leader()
-        self.require(leader, RELEASED)
+        self.require(leader, OLDEST_LEVEL)
         for upgraded in [meta.name for meta in self.cluster.metas if meta is not leader]:
             self.assertRaises(UnknownRequest, self.require, leader)
             self.older.discard(upgraded)
@@ -51,14 +51,25 @@ class FeatureLevelTests(SynchronousTestCase):
 
     def test_checked_at_proposal(self) -> None:
         """A command is kept from older members by its own level, and by that of each field that it uses."""
-        self.patch(feature_level, "LEVEL", LEVEL)
         self.older = {meta.name for meta in self.cluster.metas}
         self.cluster.start()
         leader = self.cluster.leader()
         operation = m.Operation(bytes(16), 1, 1)
+        # No command is above the floor yet, so those above level 2 stand in.
+        self.patch(feature_level, "level_needed", lambda command, _: NEXT * (level_needed(command, 2) > 2))
         self.assertRaises(SessionExpired, self.cluster.ask, leader, m.DeleteFile(operation, "a", None))
         for request in (m.DeleteFile(operation, "a", None, version=7), m.RemoveFolder(operation, "a/")):
             self.assertRaises(UnknownRequest, self.cluster.ask, leader, request)
+
+    def test_floor_is_not_asked_for(self) -> None:
+        """A leader pins the floor before it serves, also if a member never answers."""
+        *running, absent = self.cluster.metas
+        for meta in self.cluster.metas:
+            meta.start()
+        absent.host.kill()
+        self.cluster.world.run_until(lambda: any(meta.term and meta.term.loaded for meta in running))
+        (leader,) = (meta.term for meta in running if meta.term)
+        self.assertEqual(feature_level.level_of(members(leader.services.machine.store)), OLDEST_LEVEL)
 
     def test_a_member_away(self) -> None:
         """Nobody knows what a member understands that is away: it may come back as old as it went."""
@@ -97,7 +108,7 @@ class FeatureLevelTests(SynchronousTestCase):
         promotion = m.ChangeMember(m.MemberChange.PROMOTE, late.name, "")
         self.assertIn("older", self.assertRaises(BadRequest, self.cluster.ask, first, promotion).message)
         self.older.clear()
-        members = self.cluster.ask(first, promotion)
-        assert isinstance(members, m.Members)
-        self.assertEqual([each.voter for each in members.members], [True, True])
+        found = self.cluster.ask(first, promotion)
+        assert isinstance(found, m.Members)
+        self.assertEqual([each.voter for each in found.members], [True, True])
         self.cluster.metas = [first, late]

@@ -2,10 +2,10 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.requests.policies import PolicyRequests, _excess
+from dfs.metaserver.requests.policies import _excess
 from dfs.metaserver.test.cluster import Cluster
-from dfs.protocol.errors import NotReady, VersionMismatch
-from dfs.protocol.redundancy import Policy, Scheme
+from dfs.protocol.errors import NotReady
+from dfs.protocol.redundancy import Scheme
 
 CODE = Scheme(2, 1)
 
@@ -25,10 +25,3 @@ class NewLeaderTests(SynchronousTestCase):
         self.assertRaises(NotReady, _excess, self.leader, CODE, 1, Scheme.copies(3))
         self.entry.total = 1 << 40
         self.assertEqual(_excess(self.leader, CODE, 1, Scheme.copies(3)), 1)
-
-    def test_unknown_release(self):
-        """A chunk server that was not heard yet is not taken for one of an older release."""
-        requests = PolicyRequests(self.leader.services, lambda: self.leader)
-        for level, error in ((0, NotReady), (4, VersionMismatch)):
-            self.entry.level = level
-            self.assertRaises(error, requests._check, self.leader, Policy(CODE, 1))

@@ -333,15 +333,6 @@ class LabelTests(SafetyCase):
         host = self.health().layout.disks[0].host
         self.do(self.fs.monitor.report_disks(ReportDisks(host, (DiskLabel("chunk-1", "/mnt/a"),), (), ())))
 
-    def test_during_an_upgrade(self):
-        """A report is answered, and its labels are stored once all members understand that."""
-        upgrading = self.patch(self.cluster.leader().program._service.leader.feature_level, "has", lambda level: False)
-        self.report((DiskLabel("chunk-1", "/mnt/a"),))
-        self.assertEqual(self.path(), "/data")
-        upgrading.restore()
-        self.report((DiskLabel("chunk-1", "/mnt/a"),))
-        self.assertEqual(self.path(), "/mnt/a")
-
     def test_unused_folder_shows_at_once(self):
         """The start of `dfs serve` asks for the health right after its report, before the next round of the alarms."""
         host = self.health().layout.disks[0].host

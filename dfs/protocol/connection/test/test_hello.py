@@ -9,9 +9,11 @@ from dfs.codec.compile import Codec
 from dfs.protocol.connection.frames import Frame, FrameDecoder, FrameType
 from dfs.protocol.connection.hello import Handshake, Hello
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, VersionMismatch, WrongCluster
-from dfs.protocol.interfaces import Identity
+from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
 from dfs.protocol.messages.failures import encode_error
-from dfs.protocol.test.nodes import identity
+from dfs.protocol.security.keys import proofs
+from dfs.protocol.security.ring import Ring
+from dfs.protocol.test.nodes import KEY, identity
 from dfs.protocol.values import Purpose, Role
 
 
@@ -46,7 +48,21 @@ def shake(dialer: Handshake, listener: Handshake) -> None:
 META = identity(Role.META, "meta-1")
 CHUNK = identity(Role.CHUNK, "chunk-1")
 CLIENT = identity(Role.CLIENT, "client-1", key=b"", cluster=b"")
-OLD_META, OLD_CHUNK = attrs.evolve(META, level=0), attrs.evolve(CHUNK, level=0)
+
+
+def first_hello(who: Identity, purpose: Purpose = Purpose.CONTROL) -> Frame:
+    """The HELLO of 0.1.0, which ends after the founding."""
+    frame = frame_of(sides(who, META, purpose)[0].start())
+    return attrs.evolve(frame, body=frame.body[: Codec(Hello).decode_first(frame.body)[1] + 16])
+
+
+def shake_without_noise(who: Identity, listener: Handshake, purpose: Purpose = Purpose.CONTROL) -> None:
+    """Dial as 0.1.0 does with the cluster key."""
+    hello = first_hello(who, purpose)
+    welcome = frame_of(listener.receive(hello))
+    assert isinstance(who.key, bytes)
+    macs = proofs(who.key, b"d" * 32 + b"l" * 32, hello.body, welcome.body)
+    assert frame_of(listener.receive(Frame(FrameType.PROOF, 0, 0, macs.dialer))).body == macs.listener
 
 
 class AcceptedTests(SynchronousTestCase):
@@ -95,11 +111,27 @@ class AcceptedTests(SynchronousTestCase):
             assert dialer.established is not None and listener.established is not None
             self.assertEqual(dialer.established.founding, other or bytes(16))
             self.assertEqual(listener.established.founding, one or bytes(16))
-        dialer, listener = sides(attrs.evolve(CLIENT, level=0), attrs.evolve(META, founding=b"f" * 16))
-        old = frame_of(dialer.start()).body[:-16]
-        listener.receive(Frame(FrameType.HELLO, 0, 0, old))
+        dialer, listener = sides(CLIENT, attrs.evolve(META, founding=b"f" * 16))
+        listener.receive(Frame(FrameType.HELLO, 0, 0, first_hello(CLIENT).body[:-16]))
         assert listener.established is not None
         self.assertEqual(listener.established.founding, bytes(16))
+
+    def test_older_commands(self) -> None:
+        """A client of any release is let in, and so is a command with the cluster key, such as `dfs key` (S39)."""
+        for who in (CLIENT, identity(Role.META, "dfs key")):
+            dialer, listener = sides(attrs.evolve(who, level=4), META)
+            shake(dialer, listener)
+            self.assertIsNotNone(listener.established)
+
+    def test_command_without_noise(self) -> None:
+        """A command of 0.1.0 proves the first cluster key with a MAC, until that key is retired (S39)."""
+        command, listener = identity(Role.META, "rebuild"), sides(CHUNK, META)[1]
+        shake_without_noise(command, listener)
+        assert listener.established is not None
+        self.assertTrue(listener.established.trusted)
+        retired = attrs.evolve(META, key=Ring.decode(KEY).added(b"s" * 32).switched().retired().encode())
+        self.assertRaises(Forbidden, shake_without_noise, command, sides(CHUNK, retired)[1])
+        self.assertRaises(Forbidden, shake_without_noise, attrs.evolve(command, key=b"x" * 32), sides(CHUNK, META)[1])
 
 
 class RefusedTests(SynchronousTestCase):
@@ -123,6 +155,22 @@ class RefusedTests(SynchronousTestCase):
         error = self.refused(Forbidden, identity(Role.CHUNK, "chunk-9", key=b"x" * 32))
         self.assertIn("another cluster key", error.message)
 
+    def test_too_old(self) -> None:
+        """A server below the floor is refused whichever side dials, and the sentence names its release (S39)."""
+        meta, chunk = (attrs.evolve(each, level=OLDEST_LEVEL - 1) for each in (META, CHUNK))
+        for dialer, purpose in ((chunk, Purpose.CONTROL), (meta, Purpose.RAFT), (meta, Purpose.SNAPSHOT)):
+            self.refused(VersionMismatch, dialer, purpose=purpose)
+            self.assertRaises(VersionMismatch, shake_without_noise, dialer, sides(CHUNK, META)[1], purpose)
+        for dialer in (CLIENT, CHUNK):
+            error = self.assertRaises(VersionMismatch, shake, *sides(dialer, meta))
+            self.assertIn("meta-1 runs dfs 0.3.0", error.message)
+
+    def test_too_old_without_the_key(self) -> None:
+        """A stranger cannot pass for a server that is too old, whose member would then never be replaced (S43)."""
+        stranger = attrs.evolve(CHUNK, level=OLDEST_LEVEL - 1, key=b"x" * 32)
+        self.refused(Forbidden, stranger)
+        self.assertRaises(Forbidden, shake_without_noise, stranger, sides(CHUNK, META)[1])
+
     def test_other_founding(self) -> None:
         """A node of a cluster that other members founded under the same key is refused, with a sentence (S28)."""
         error = self.refused(
@@ -139,20 +187,6 @@ class RefusedTests(SynchronousTestCase):
     def test_listener_without_key(self) -> None:
         """A node does not speak to a listener that cannot prove the key."""
         self.refused(Forbidden, CHUNK, identity(Role.META, "meta-1", key=b""))
-
-    def test_listener_with_wrong_key(self) -> None:
-        """A dialer takes nobody for trusted whose proof is wrong, even one who let its own pass."""
-        dialer, listener = sides(CHUNK, OLD_META)
-        welcome = listener.receive(frame_of(dialer.start()))
-        dialer.receive(frame_of(welcome))
-        self.assertRaises(Forbidden, dialer.receive, Frame(FrameType.PROOF, 0, 0, b"p" * 32))
-        self.assertIsNone(dialer.established)
-
-    def test_reflected_proof(self) -> None:
-        """A proof sent back to its maker proves nothing: each direction has its own key."""
-        dialer, listener = sides(CHUNK, OLD_META)
-        proof = dialer.receive(frame_of(listener.receive(frame_of(dialer.start()))))
-        self.assertRaises(Forbidden, dialer.receive, frame_of(proof))
 
     def test_replayed_proof(self) -> None:
         """A proof overheard in one Hello is worthless in the next, whose nonce differs."""
@@ -229,7 +263,7 @@ class RefusedTests(SynchronousTestCase):
     def test_hostile_hello(self) -> None:
         """A Hello cut at any byte or with any bit flipped never passes a node for another (S43)."""
         body = frame_of(sides(CHUNK, META)[0].start()).body
-        old = len(frame_of(sides(OLD_CHUNK, META)[0].start()).body)
+        old = len(first_hello(CHUNK).body)
         for length in set(range(len(body))) - {old, old - 16}:  # there older versions end
             self.assertRaises(DFSError, sides(CHUNK, META)[1].receive, Frame(FrameType.HELLO, 0, 0, body[:length]))
         for bit in range(8 * len(body)):

@@ -10,16 +10,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connection.frames import Frame, FrameDecoder, FrameType, block_frame, encode_frame, seal
 from dfs.protocol.connection.hello import Handshake
-from dfs.protocol.connection.test.test_hello import CHUNK, CLIENT, META, OLD_CHUNK, OLD_META, frame_of, shake, sides
+from dfs.protocol.connection.test.test_hello import CHUNK, CLIENT, META, first_hello, frame_of, shake, sides
 from dfs.protocol.connection.transport import loopback_ends
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenied, VersionMismatch, WrongCluster
 from dfs.protocol.limits import MAX_BODY
 from dfs.protocol.messages.keys import Claim, ClaimKind
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.noise import CipherState
-from dfs.protocol.security.ring import Ring
 from dfs.protocol.security.test.test_noise import other_side
-from dfs.protocol.test.nodes import KEY, blocks
+from dfs.protocol.test.nodes import blocks
 from dfs.protocol.values import BLOCK, Purpose
 
 SECRET = b"s" * 32
@@ -74,28 +73,14 @@ class HelloTests(SynchronousTestCase):
 
     def test_no_downgrade_of_nodes(self):
         """Two nodes that know Noise refuse each other if it is cut from HELLO, WELCOME or both (S43)."""
-        old_dialer, old_listener = sides(OLD_CHUNK, OLD_META)
-        old = frame_of(old_dialer.start())
-        hello_ends, welcome_ends = len(old.body), len(frame_of(old_listener.receive(old)).body)
+        hello_ends, welcome_ends = len(first_hello(CHUNK).body), len(first_hello(META).body)
         for first, second in ((hello_ends, None), (None, welcome_ends), (hello_ends, welcome_ends)):
             dialer, listener = sides(CHUNK, META)
             hello = frame_of(dialer.start())
             welcome = frame_of(listener.receive(evolve(hello, body=hello.body[:first])))
-            with self.assertRaises(Forbidden):
+            with self.assertRaises((Forbidden, VersionMismatch)):
                 listener.receive(frame_of(dialer.receive(evolve(welcome, body=welcome.body[:second]))))
             self.assertEqual((dialer.established, listener.established), (None, None))
-
-    def test_older_release(self):
-        """Nodes prove the first key to it until that is retired; clients go on only with an optional ticket (S39)."""
-        for pair in (sides(OLD_CHUNK, META), sides(CHUNK, OLD_META)):
-            shake(*pair)
-            self.assertEqual({(side.established.trusted, side.established.ciphers) for side in pair}, {(True, None)})
-        retired = Ring.decode(KEY).added(SECRET).switched().retired().encode()
-        self.assertRaises(Forbidden, shake, *sides(OLD_CHUNK, evolve(META, key=retired)))
-        self.assertRaises(VersionMismatch, shake, *login(server=OLD_META))
-        dialer, listener = login(evolve(LOGIN, optional=True), OLD_CHUNK)
-        shake(dialer, listener)
-        self.assertIsNone(dialer.established.claim)
 
     def test_loopback(self):
         """Frames stay plain only where both sides see the same connection between loopback addresses."""

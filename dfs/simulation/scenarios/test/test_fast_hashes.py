@@ -4,14 +4,9 @@ from hashlib import sha256
 
 from attrs import evolve
 
-from dfs.chunkserver.jobs import recode
 from dfs.client.download import fetch
-from dfs.client.upload import stripe
-from dfs.metaserver.background import conversion
-from dfs.metaserver.requests import uploads
 from dfs.metaserver.tables import queries
 from dfs.protocol import digests
-from dfs.protocol.interfaces import LEVEL
 from dfs.simulation.scenarios.test.case import ScenarioCase
 
 
@@ -44,17 +39,3 @@ class FastHashScenarios(ScenarioCase):
         self.patch(queries, "ChunkInfo", spoilt)
         self.play("S60", "files are read by their fast hashes")
         self.assertEqual(reports, [])
-
-    def test_writer_waits_for_the_upgrade(self):
-        """No writer sends them while a metadata server might not understand them (S39)."""
-        commits = self.watch(stripe, "CodedCommit")
-        self.patch(uploads, "FAST_HASH_LEVEL", LEVEL + 1)
-        self.play("S68", "a writer codes a chunk")
-        self.assertEqual([commit.fast_hashes for commit in commits], [()])
-
-    def test_conversion_waits_for_the_upgrade(self):
-        """Nor does a chunk server, whose heartbeat goes to every metadata server (S39)."""
-        results = self.watch(recode, "Recoded")
-        self.patch(conversion, "FAST_HASH_LEVEL", LEVEL + 1)
-        self.play("S63", "a folder is coded")
-        self.assertEqual({result.fast_hashes for result in results}, {()})

@@ -3,12 +3,15 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver import server as chunk_server
+from dfs.metaserver import server as meta_server
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.errors import BadRequest, Forbidden
-from dfs.protocol.interfaces import Identity
+from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
 from dfs.protocol.messages import AskPeer, GetStatus
 from dfs.protocol.values import Purpose, Role
 from dfs.serve import peers
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.host import World
@@ -65,6 +68,37 @@ class PeerTests(SynchronousTestCase):
         self.world.run_until(lambda: first.is_announced, 110)
         second.kill()
         self.assertTrue(self.do(self.owner.store(third, b"text")))
+
+    def test_too_old(self):
+        """A machine that is refused as too old is a problem of its own kind.  It keeps its member, although a machine
+        without one is there, and belongs again as soon as it is upgraded (S39)."""
+        self.pods.append(ServedMachine(self.world, "pod-3"))
+        first, _, old, spare = self.pods
+        spare.peers = first.peers + (spare.host.ip,)
+        spare.plug()
+        self.start(*self.pods[:3])
+        self.world.run_until(lambda: all(pod.is_announced for pod in self.pods[:3]))
+        spare.start()
+        self.world.run_until(lambda: spare.is_announced)
+
+        async def look():
+            async with self.owner.client(first) as client:
+                health = await client.monitor.health()
+                return [member.name for member in health.layout.members], [each.kind for each in health.problems]
+
+        def identity(role, name, *more):
+            return Identity(role, name, *more, level=OLDEST_LEVEL - name.startswith(old.name))
+
+        members, problems = self.do(look())
+        patches = [self.patch(server, "Identity", identity) for server in (chunk_server, meta_server)]
+        old.start()
+        self.world.run(4 * DEAD_AFTER)
+        self.assertEqual(self.do(look()), (members, ["too-old", *problems]))
+        for patch in patches:
+            patch.restore()
+        old.start()
+        self.world.run_until(lambda: old.is_announced)
+        self.assertEqual(self.do(look()), (members, problems))
 
     def test_another_secret(self):
         """A single machine makes its cluster, and invites only those who have its secret."""

@@ -29,7 +29,7 @@ from dfs.client.sync.mirror.places import FolderPlace
 from dfs.client.sync.mirror.run import WATCH_EVERY
 from dfs.client.sync.mirror.state import FENCE, STATE
 from dfs.metaserver.apply.files import feed
-from dfs.protocol.messages import ExpiryFilter, ExpiryRule, MirrorStep, Schedule, table
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, MirrorStep, Schedule
 from dfs.protocol.values import ETAG, TAG, Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -847,20 +847,3 @@ class PastTests(MirrorCase):
         self.mirror("promote dfs:b")
         self.world.run(15.0)
         self.assertEqual((self.labels()[0], len(self.labels()) > 1), (first, True))
-
-    def test_older_servers(self):
-        """Where the servers refuse the newer fields, the mirror still runs, and snapshots go by the clock."""
-        mutate = Context.mutate
-
-        def released(context, make, *more, **options):
-            def checked(operation):
-                if table.for_level(request := make(operation), 5) != request:
-                    raise BadRequest("it has bytes after its end")
-                return request
-
-            return mutate(context, checked, *more, **options)
-
-        self.patch(Context, "mutate", released)
-        self.round()
-        schedules = self.do(self.fs.folders.info("b")).settings.history.schedules
-        self.assertEqual(([each.after_rounds for each in schedules], self.status().keeps_past), ([False] * 4, None))
