@@ -1,4 +1,4 @@
-"""What released versions stored is opened by this one."""
+"""What 0.1.0 and 0.2.0 stored is opened by this version, and their commands go on working with it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ import hashlib
 import os
 import re
 import socket
+import subprocess
+import sys
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -26,6 +30,32 @@ with blocking.connect(sys.argv[1]) as fs:
     for info in fs.list():
         print(hashlib.sha256(fs.read(info.name)).hexdigest(), info.name)
 """
+
+
+@contextmanager
+def released_command(case: RealClusterCase, commit: str) -> Iterator[None]:
+    """Meanwhile `dfs` is that of a release.  Raises SkipTest if git does not have its commit."""
+    tree = Path(case.folder, commit)
+    if not tree.exists():
+        packing = ["git", "archive", commit, "dfs", "twisted", ":!*/test/*"]
+        packed = subprocess.run(packing, cwd=Path(__file__).parents[3], capture_output=True, check=False)
+        if packed.returncode:
+            raise SkipTest(f"git does not have the commit {commit}")
+        tree.mkdir()
+        subprocess.run(["tar", "-x", "-C", tree], input=packed.stdout, check=True)
+    case.dfs_program = ["env", f"PYTHONPATH={tree}", sys.executable, "-m", "dfs.cli.main"]
+    try:
+        yield
+    finally:
+        case.dfs_program = ()
+
+
+def check_command(case: RealClusterCase, commit: str) -> None:
+    """The command of a release stores a file in the cluster, and reads it."""
+    path = case.local("by-old-command", 300_000)
+    with released_command(case, commit):
+        case.upload(path, "data/by-old-command")
+        case.assert_same("data/by-old-command", path)
 
 
 class ReleasedCase(RealClusterCase):
@@ -65,10 +95,11 @@ class ReleasedTests(ReleasedCase):
     """Clusters that commit d9dc498 left behind."""
 
     def test_berkeleydb(self) -> None:
-        """A cluster whose metadata lies in Berkeley DB has each file, byte for byte."""
+        """A cluster whose metadata lies in Berkeley DB has each file, byte for byte.  The old command works."""
         if find_spec("berkeleydb") is None:
             raise SkipTest("berkeleydb is not installed")
         self.opens("berkeleydb")
+        check_command(self, "d9dc498")
 
     def test_semidbm(self) -> None:
         """A cluster whose metadata lies in semidbm has each file, byte for byte.  It is open until it is protected."""
@@ -100,8 +131,9 @@ class SecondReleaseTests(ReleasedCase):
         self.opens("berkeleydb")
 
     def test_semidbm(self) -> None:
-        """A cluster whose metadata lies in semidbm has all that it held."""
+        """A cluster whose metadata lies in semidbm has all that it held.  The old command works."""
         self.opens("semidbm")
+        check_command(self, "051896f9")
 
     def opens(self, engine: str) -> None:
         self.start(ARCHIVES.with_name("051896f9") / f"{engine}.tar.xz")

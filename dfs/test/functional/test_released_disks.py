@@ -1,9 +1,12 @@
-"""The disks of a `dfs serve` of commit edacbd4d open with all that they held."""
+"""The disks of a `dfs serve` of 0.3.0 and 0.4.0 open with all that they held, and their commands go on working."""
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
+import subprocess
+import sys
 import tarfile
 import urllib.error
 import urllib.request
@@ -14,53 +17,49 @@ from botocore.exceptions import ClientError
 from twisted.trial.unittest import SkipTest
 
 from dfs.test.functional.served import ServeCase
+from dfs.test.functional.test_released import check_command, released_command
 
-ARCHIVES = Path(__file__).parent.parent / "released" / "edacbd4d"
+ARCHIVES = Path(__file__).parent.parent / "released"
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 
 
-class ThirdReleaseTests(ServeCase):
-    def test_semidbm(self):
-        """Its tables are in semidbm, and nothing is encrypted."""
-        self.opens("semidbm-plain", 4_500_001, 200_001)
+class DisksCase(ServeCase):
+    """Serves the six disks of an archive."""
 
-    def test_backup_and_restore(self):
-        """Its tables are backed up after the upgrade, and all is still there after a restore."""
-        self.opens("semidbm-plain", 4_500_001, 200_001)
-        self.dfs("meta", "backup")
-        self.power_off(self.served[-1])
-        disks = self.disks(*(f"c/d{number}" for number in range(1, 7)))
-        for disk in disks:
-            shutil.rmtree(Path(disk, "metadata"), ignore_errors=True)
-        words = ["--address", self.address(1), "--any-folder", "--recover", *disks]
-        self.assertIn("restored from its backup", self.serving(self.start(words, DFS_TRASH="3650d")).errors)
-        self.assertEqual(self.dfs("cat", "data/deleted", "past/kept"), "one\ntwo\n")
-        self.assertEqual(self.dfs("cat", "--at", "first", "past/kept", "past/gone"), "one\none\n")
-        self.check_s3(f"http://{self.address(1)}:9000")
-        self.dfs("fsck", "--deep")
+    commit = ""
 
-    def test_berkeleydb_with_a_disk_key(self):
-        """Its tables are in Berkeley DB, and the disks are encrypted."""
-        if find_spec("berkeleydb") is None:
-            raise SkipTest("berkeleydb is not installed")
-        self.opens("berkeleydb-encrypted", 300_001, 70_001, "--disk-key-file", "c/disk.key")
-
-    def opens(self, name, large, middle, *flags):
-        with tarfile.open(ARCHIVES / f"{name}.tar.xz") as archive:
+    def unpack(self, name):
+        """Returns the disks, those with a metadata member first."""
+        with tarfile.open(ARCHIVES / self.commit / f"{name}.tar.xz") as archive:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
             archive.extractall(self.folder)
         shutil.move(Path(self.folder, "c/config"), self.environment["XDG_CONFIG_HOME"])
+        self.is_encrypted = name.endswith("encrypted")
         disks = self.disks(*(f"c/d{number}" for number in range(1, 7)))
+        return sorted(disks, key=lambda disk: not Path(disk, "metadata").exists())
+
+    def opens(self, disks, how="--existing"):
+        """Serve the disks, and check all that they hold.  Returns the process."""
         self.dir, url = disks[0], f"http://{self.address(1)}:9000"
-        words = ["--address", self.address(1), "--any-folder", "--existing", *flags, *disks]
-        served = self.start(words, DFS_TRASH="3650d")
+        key = ["--disk-key-file", "c/disk.key"] * self.is_encrypted
+        served = self.start(["--address", self.address(1), "--any-folder", how, *key, *disks], DFS_TRASH="3650d")
         self.until(lambda: url in served.out or served.process.poll() is not None, "the start")
         self.assertIsNone(served.process.poll(), served.errors)
+        large, middle = (300_001, 70_001) if self.is_encrypted else (4_500_001, 200_001)
         self.check_files(("0123456789abcde\n" * large)[:large], middle)
         self.check_s3(url)
+        return served
+
+    def restores(self, disks):
+        """Erase all metadata members, so that only the backup is left."""
+        for disk in disks:
+            shutil.rmtree(Path(disk, "metadata"), ignore_errors=True)
+        self.assertIn("restored from its backup", self.opens(disks, "--recover").errors)
         self.dfs("fsck", "--deep")
-        members = [os.path.join(disk, "metadata") for disk in disks if os.path.exists(os.path.join(disk, "metadata"))]
-        self.assertEqual([os.path.exists(f"{each}/raft/reserve") for each in members], [False] * 3)
+
+    def needs_berkeleydb(self):
+        if find_spec("berkeleydb") is None:
+            raise SkipTest("berkeleydb is not installed")
 
     def check_files(self, content, middle):
         for name in ("data/a.bin", "data/copy"):
@@ -68,7 +67,8 @@ class ThirdReleaseTests(ServeCase):
         for name in ("data/middle", "data/converted", "copies/middle"):
             self.assertTrue(self.dfs("cat", name) == content[:middle], name)
         self.assertIn("4+2", self.dfs("ls", "-l", "data/a.bin"))
-        self.dfs("trash", "restore", "data/deleted")
+        if "data/deleted" in self.dfs("trash", "list"):  # a second look finds it restored
+            self.dfs("trash", "restore", "data/deleted")
         self.assertEqual(self.dfs("cat", "data/one", "data/deleted", "past/kept"), "one\none\ntwo\n")
         self.assertEqual(self.dfs("cat", "--at", "first", "past/kept", "past/gone"), "one\none\n")
         self.assertIn("first", self.dfs("snapshot", "list", "past/"))
@@ -91,3 +91,117 @@ class ThirdReleaseTests(ServeCase):
         for version in (old, new):
             error = self.assertRaises(ClientError, s3.delete_object, **version)
             self.assertEqual(error.response["Error"]["Code"], "AccessDenied")
+
+
+class ThirdReleaseTests(DisksCase):
+    commit = "edacbd4d"
+
+    def test_semidbm(self):
+        """Its tables are in semidbm.  They are backed up after the upgrade, and all is still there after a restore."""
+        disks = self.unpack("semidbm-plain")
+        served = self.opens(disks)
+        self.assertEqual([os.path.exists(f"{disk}/metadata/raft/reserve") for disk in disks], [False] * 6)
+        self.dfs("meta", "backup")
+        self.power_off(served)
+        self.restores(disks)
+
+    def test_berkeleydb_without_a_disk(self):
+        """Its tables are in Berkeley DB, and the disks are encrypted.  The disk of one member is missing."""
+        self.needs_berkeleydb()
+        self.opens(self.unpack("berkeleydb-encrypted")[1:])
+
+
+class FourthReleaseTests(DisksCase):
+    commit = "aa3b2fd2"
+
+    def test_sqlite(self):
+        """Its tables are in SQLite, and nothing is encrypted.  The old command works."""
+        self.opens(self.unpack("sqlite-plain"))
+        self.dfs("fsck", "--deep")
+        check_command(self, self.commit)
+
+    def test_berkeleydb_with_a_disk_key(self):
+        """Its tables are in Berkeley DB, and the disks are encrypted."""
+        self.needs_berkeleydb()
+        self.opens(self.unpack("berkeleydb-encrypted"))
+        self.dfs("fsck", "--deep")
+
+    def test_backup_alone(self):
+        """The backup that the release has made brings everything back."""
+        self.restores(self.unpack("berkeleydb-encrypted"))
+
+    def check_files(self, content, middle):
+        super().check_files(content, middle)
+        self.assertTrue(self.dfs("cat", "data/parts") == content[:middle])
+        self.assertIn("web", self.dfs("quota", "list"))
+
+    def check_s3(self, url):
+        super().check_s3(url)
+
+        def reads(key, secret, name):
+            s3 = self.s3(url, {"access_key_id": key, "secret_access_key": secret})
+            try:
+                return s3.get_object(Bucket="homes", Key=name)["Body"].read() == b"one\n"
+            except ClientError as error:
+                self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 403)
+                return False
+
+        for key in ("anna", "anna-secret-0123456789"), ("ANNAKEY012345678", "anna-key-secret-0123456789"):
+            found = [reads(*key, name) for name in ("anna/a", "anna/private/a", "ben/a")]
+            self.assertEqual(found, [True, False, False])
+        self.assertFalse(reads("ben", "ben-secret-0123456789", "ben/a"))
+        s3 = self.s3(url)
+        tiny = s3.get_object(Bucket="data", Key="tiny")
+        found = tiny["Body"].read(), tiny["Metadata"], tiny["ContentType"], tiny["TagCount"]
+        self.assertEqual(found, (b"tiny\n", {"m": "1"}, "text/x-tiny", 1))
+        self.assertTrue(s3.head_object(Bucket="data", Key="parts")["ETag"].endswith('-1"'))
+        self.assertEqual(s3.get_bucket_cors(Bucket="web")["CORSRules"][0]["AllowedOrigins"], ["https://example.org"])
+        self.assertEqual(s3.get_bucket_lifecycle_configuration(Bucket="web")["Rules"][0]["Expiration"]["Days"], 9000)
+
+
+def contents(disks):
+    return {path: path.read_bytes() for disk in disks for path in Path(disk).rglob("*") if path.is_file()}
+
+
+class FloorTests(ServeCase):
+    def test_machines_of_the_third_release(self):
+        """A machine is not upgraded beside one that runs 0.3.0, and no byte changes.  It is once both were stopped.
+        Then a machine that is still too old does not keep it from starting (S39)."""
+        one, two, path = self.disks("a", "b"), self.disks("c"), self.local("file", 1000)
+        with released_command(self, "edacbd4d"):
+            first = self.serve(1, one)
+            second = self.serve(2, two, "--join", self.document("invite")["invitation"])
+            self.until(lambda: self.seats() == ["m1-1", "m1-2", "m2-1"], "three members")
+            self.upload(path, "data/file")
+        self.power_off(first)
+        before, words = contents(one), ["--address", self.address(1), *one]
+        for flags in [], ["--recover"]:
+            refused = self.run_dfs("serve", *flags, *words)
+            self.assertEqual(refused.returncode, 2)
+            self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.3.0.*stop the servers on all machines")
+        self.check_daemons(one[0], self.address(2))
+        self.assertIn("needs an upgrade", self.dfs("status", code=1))
+        self.assertTrue(contents(one) == before)
+
+        self.power_off(second)
+        first = self.serve(1, one)
+        with released_command(self, "edacbd4d"):
+            self.start(["--address", self.address(2), *two])
+        self.until(lambda: any(each.get("too_old") for each in self.status()["meta"]), "the refusal")
+        self.power_off(first)
+        self.serve(1, one)
+        self.assert_same("data/file", path)
+        check_command(self, "edacbd4d")
+
+    def check_daemons(self, disk, other):
+        """The daemons that are started by hand refuse too."""
+        notes = json.loads(Path(disk, "disk.json").read_text(encoding="utf-8"))["notes"]
+        old = next(address for address in notes["members"].values() if address.startswith(f"{other}:"))
+        own, key = f"{self.address(1)}:7999", f"--key-file={disk}/cluster.key"
+        for words in (
+            ["dfs-meta", f"--data={disk}/metadata", "--node-id=a", "--join", f"--peers=a={own},b={old}"],
+            ["dfs-chunk", f"--data={disk}/chunks", "--node-id=a", f"--advertise={own}", f"--meta={old}"],
+        ):
+            command = [Path(sys.executable).with_name("twistd"), "--nodaemon", "--pidfile=", *words, key]
+            daemon = self.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+            self.assertIn("runs dfs 0.3.0", daemon.communicate(timeout=self.command_timeout)[1].decode())
