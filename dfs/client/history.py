@@ -415,6 +415,5 @@ class History:
 
 
 def _came_by(version: m.Version, moment: Moment) -> bool:
-    """An older server tells no stamp, but a version id is one."""
-    stamp = version.stamp or version.version_id
-    return stamp <= moment.stamp if stamp else version.changed_ms <= moment.wall_ms
+    """A version from before the history was kept has no stamp."""
+    return version.stamp <= moment.stamp if version.stamp else version.changed_ms <= moment.wall_ms

@@ -153,7 +153,7 @@ FromElsewhere = Annotated[Provenance | None, Since(6)]
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
 
-    Unlike Properties it is never left out for an older server, and SetProperties cannot replace it.
+    Unlike Properties, SetProperties cannot replace it.
 
     ``fence`` is as in Operation, for small files, which get their names without one.  It is not stored."""
 

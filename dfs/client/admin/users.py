@@ -325,8 +325,7 @@ class Users:
             page = await self._context.ask(m.ListPublic(start), m.PublicPage)
             found += page.rules
             if not (start := page.next):
-                break
-        return found
+                return found
 
     async def set_public(self, prefix: str, rights: int) -> None:
         """Let anyone use the names that begin with ``prefix`` through a gateway.  With no rights, these names become

@@ -108,7 +108,7 @@ class Placement:
     file's name (dfs.protocol.values.label_note).
 
     With a ``scheme`` the targets are those of the shards, by position, and the writer sends each its own.  It
-    commits their fast hashes only if ``takes_fast_hashes``, because an older leader would refuse the commit."""
+    commits their fast hashes only if ``takes_fast_hashes``.  A leader of 0.4.0 leaves that out below level 6."""
 
     index: U32
     generation: Generation
