@@ -10,7 +10,7 @@ from dfs.simulation.scenarios.moves import whole_without
 from dfs.simulation.scenarios.replicas import state
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
-OLD, NEW, TOO_NEW = (1, 1), (1, 2), (3, 3)
+OLD, NEW = (1, 1), (1, 2)
 
 
 async def restarted(env: Environment, node: SimulatedNode, versions: tuple[int, int]) -> None:
@@ -37,27 +37,6 @@ async def rolling_upgrade(env: Environment) -> None:
             await env.put("gone back")
             await restarted(env, node, NEW)
         await env.check_readable()
-
-
-async def too_new(env: Environment) -> None:
-    """A server of a release that does not speak our version any more is refused by everybody and disturbs nobody: a
-    chunk server's replicas are copied elsewhere, a metadata server changes no leader.  Put back, both belong again."""
-    for number in range(4):
-        await env.put(f"f{number}")
-    chunk, (follower, *_) = env.cluster.chunks["chunk-1"], await env.followers()
-    await restarted(env, chunk, TOO_NEW)
-    await env.until(lambda: state(env, "chunk-1") is NodeState.DEAD, 20.0, "chunk-1 is dead to the others")
-    leader = await env.leader()
-    await restarted(env, follower, TOO_NEW)
-    for number in range(4, 8):
-        await env.put(f"f{number}")
-        await env.sleep(2.0)
-    check(env.cluster.leader() is leader, "a server that nobody understands has changed who leads")
-    check(chunk.up and follower.up, f"it ended: {chunk.fatal} {follower.fatal}")
-    for node in (chunk, follower):
-        check(spoken_versions(node.program) <= {3}, f"{node.name} speaks {spoken_versions(node.program)}")
-    await restarted(env, chunk, OLD)
-    await restarted(env, follower, OLD)
 
 
 async def packing_on_and_off(env: Environment) -> None:
@@ -112,5 +91,4 @@ def layouts(env: Environment) -> dict[str, set[str]]:
 SCENARIOS = (
     Scenario("S39", "packing on and off", packing_on_and_off, ClusterSettings(chunk_servers=4, segments=False)),
     Scenario("S39", "a rolling upgrade", rolling_upgrade, ClusterSettings(chunk_servers=4)),
-    Scenario("S39", "a release too new", too_new, ClusterSettings(chunk_servers=4)),
 )

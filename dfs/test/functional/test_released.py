@@ -21,7 +21,8 @@ from dfs.cli.cluster.config import must_read
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase
 
-ARCHIVES = Path(__file__).parent.parent / "released" / "d9dc498"
+ARCHIVES = Path(__file__).parent.parent / "released"
+SUMS = (ARCHIVES / "d9dc498" / "sums").read_text(encoding="utf-8")
 
 DIGESTS = """
 import hashlib, sys
@@ -30,6 +31,16 @@ with blocking.connect(sys.argv[1]) as fs:
     for info in fs.list():
         print(hashlib.sha256(fs.read(info.name)).hexdigest(), info.name)
 """
+
+
+def unpack(case: RealClusterCase, commit: str, name: str) -> str:
+    """Unpack an archive into the test's folder, and return its top folder.  Raises SkipTest without its engine."""
+    if name.startswith("berkeleydb") and find_spec("berkeleydb") is None:
+        raise SkipTest("berkeleydb is not installed")
+    with tarfile.open(ARCHIVES / commit / f"{name}.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
+        archive.extractall(case.folder)
+        return os.path.join(case.folder, archive.getnames()[0])
 
 
 @contextmanager
@@ -66,12 +77,9 @@ class ReleasedCase(RealClusterCase):
         self.addCleanup(self.lock.close)  # the last thing that is done: after the cluster was stopped
         super().setUp()
 
-    def start(self, path: Path) -> None:
-        with tarfile.open(path) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
-            archive.extractall(self.folder)
-            self.dir = os.path.join(self.folder, archive.getnames()[0])
-        self.reserve_addresses(f"{path.parent.name}-{path.name}")
+    def start(self, commit: str, name: str) -> None:
+        self.dir = unpack(self, commit, name)
+        self.reserve_addresses(f"{commit}-{name}.tar.xz")
         self.dfs("cluster", "up")
 
     def reserve_addresses(self, archive: str) -> None:
@@ -96,8 +104,6 @@ class ReleasedTests(ReleasedCase):
 
     def test_berkeleydb(self) -> None:
         """A cluster whose metadata lies in Berkeley DB has each file, byte for byte.  The old command works."""
-        if find_spec("berkeleydb") is None:
-            raise SkipTest("berkeleydb is not installed")
         self.opens("berkeleydb")
         check_command(self, "d9dc498")
 
@@ -110,15 +116,14 @@ class ReleasedTests(ReleasedCase):
         self.assertRegex(self.dfs("protect", "on", "--dry-run"), r"(?s)^open.*127\.0\.0\.1 .* ListFiles")
         self.dfs("protect", "on")
         self.assertEqual(self.run_dfs(*stranger, XDG_CONFIG_HOME=self.folder).returncode, 7)
-        self.assertEqual(self.python(DIGESTS, stranger[-1]), (ARCHIVES / "sums").read_text(encoding="utf-8"))
+        self.assertEqual(self.python(DIGESTS, stranger[-1]), SUMS)
 
     def opens(self, engine: str) -> None:
         """Start the cluster of an archive, and compare names and digests of all files."""
-        self.start(ARCHIVES / f"{engine}.tar.xz")
+        self.start("d9dc498", engine)
         self.assertEqual(self.states(), {"chunk-1": "alive", "chunk-2": "alive", "chunk-3": "maintenance"})
         members = ",".join(node.address for node in must_read(self.dir).of_kind("meta"))
-        expected = (ARCHIVES / "sums").read_text(encoding="utf-8")
-        self.assertEqual(self.python(DIGESTS, members).splitlines(), expected.splitlines())
+        self.assertEqual(self.python(DIGESTS, members).splitlines(), SUMS.splitlines())
 
 
 class SecondReleaseTests(ReleasedCase):
@@ -126,8 +131,6 @@ class SecondReleaseTests(ReleasedCase):
 
     def test_berkeleydb(self) -> None:
         """A cluster whose metadata lies in Berkeley DB has all that it held."""
-        if find_spec("berkeleydb") is None:
-            raise SkipTest("berkeleydb is not installed")
         self.opens("berkeleydb")
 
     def test_semidbm(self) -> None:
@@ -136,7 +139,7 @@ class SecondReleaseTests(ReleasedCase):
         check_command(self, "051896f9")
 
     def opens(self, engine: str) -> None:
-        self.start(ARCHIVES.with_name("051896f9") / f"{engine}.tar.xz")
+        self.start("051896f9", engine)
         self.dfs("cluster", "down")
         gateway = self.document("cluster", "up")["gateway"]
         self.check_files()

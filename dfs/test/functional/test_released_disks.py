@@ -7,19 +7,15 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import urllib.error
 import urllib.request
-from importlib.util import find_spec
 from pathlib import Path
 
 from botocore.exceptions import ClientError
-from twisted.trial.unittest import SkipTest
 
 from dfs.test.functional.served import ServeCase
-from dfs.test.functional.test_released import check_command, released_command
+from dfs.test.functional.test_released import check_command, released_command, unpack
 
-ARCHIVES = Path(__file__).parent.parent / "released"
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
 
 
@@ -30,9 +26,7 @@ class DisksCase(ServeCase):
 
     def unpack(self, name):
         """Returns the disks, those with a metadata member first."""
-        with tarfile.open(ARCHIVES / self.commit / f"{name}.tar.xz") as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
-            archive.extractall(self.folder)
+        unpack(self, self.commit, name)
         shutil.move(Path(self.folder, "c/config"), self.environment["XDG_CONFIG_HOME"])
         self.is_encrypted = name.endswith("encrypted")
         disks = self.disks(*(f"c/d{number}" for number in range(1, 7)))
@@ -56,10 +50,6 @@ class DisksCase(ServeCase):
             shutil.rmtree(Path(disk, "metadata"), ignore_errors=True)
         self.assertIn("restored from its backup", self.opens(disks, "--recover").errors)
         self.dfs("fsck", "--deep")
-
-    def needs_berkeleydb(self):
-        if find_spec("berkeleydb") is None:
-            raise SkipTest("berkeleydb is not installed")
 
     def check_files(self, content, middle):
         for name in ("data/a.bin", "data/copy"):
@@ -107,7 +97,6 @@ class ThirdReleaseTests(DisksCase):
 
     def test_berkeleydb_without_a_disk(self):
         """Its tables are in Berkeley DB, and the disks are encrypted.  The disk of one member is missing."""
-        self.needs_berkeleydb()
         self.opens(self.unpack("berkeleydb-encrypted")[1:])
 
 
@@ -122,7 +111,6 @@ class FourthReleaseTests(DisksCase):
 
     def test_berkeleydb_with_a_disk_key(self):
         """Its tables are in Berkeley DB, and the disks are encrypted."""
-        self.needs_berkeleydb()
         self.opens(self.unpack("berkeleydb-encrypted"))
         self.dfs("fsck", "--deep")
 

@@ -94,6 +94,7 @@ class PeerTests(SynchronousTestCase):
         old.start()
         self.world.run(4 * DEAD_AFTER)
         self.assertEqual(self.do(look()), (members, ["too-old", *problems]))
+        self.assertTrue(self.do(self.owner.store(first, b"text")))
         for patch in patches:
             patch.restore()
         old.start()
