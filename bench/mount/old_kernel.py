@@ -38,6 +38,15 @@ def fuse_module() -> Path | None:
     return max(MODULES.glob("*/kernel/fs/fuse/fuse.ko"), default=None) if shutil.which(KERNEL) else None
 
 
+def amx_support(folder: str) -> dict[str, str]:
+    """The environment that the guest's kernel needs on this processor; see xstate.c."""
+    if "amx_tile" not in Path("/proc/cpuinfo").read_text().split():
+        return {}
+    library = f"{folder}/xstate.so"
+    subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("xstate.c")], check=True)
+    return {"LD_PRELOAD": library}
+
+
 def main() -> int:
     module = fuse_module()
     if module is None:
@@ -50,10 +59,10 @@ def main() -> int:
         init.write_text(INIT.format(path=PATH, load=load, folder=shlex.quote(str(Path.cwd())), command=command))
         init.chmod(0o700)
         options = ["mem=1536M", "rootfstype=hostfs", "ro", f"init={init}", f"uml_dir={folder}", "quiet"]
-        code = 1
+        code, environment = 1, os.environ | amx_support(folder)
         with subprocess.Popen(
             ["timeout", str(TIMEOUT), KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", env=environment,
         ) as guest:  # fmt: skip
             for line in filter(str.strip, guest.stdout or ()):
                 print(line, end="", flush=True)
