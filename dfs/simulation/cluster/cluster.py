@@ -76,6 +76,7 @@ class ClusterSettings:
     lease: float = 6.0
     upload_ttl: float = 15.0
     settle_after: float = 2.0
+    move_rate: int = 0
     racks: tuple[str, ...] = ()
     patience: float = 30.0
     chunk_size: int = 64 << 10
@@ -360,6 +361,7 @@ class SimulatedCluster:
                 upload_ttl=settings.upload_ttl,
                 keep_deleted=settings.keep_deleted,
                 settle_after=settings.settle_after,
+                move_rate=settings.move_rate,
                 tick=settings.tick,
                 election_ticks=settings.election_ticks,
                 append_length=settings.append_length,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from dfs.metaserver.placement.racks import closeness
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeRecord
@@ -236,7 +238,24 @@ async def rebalanced(env: Environment) -> None:
     await client.operator.rebalance(RebalanceAction.STOP)
 
 
+async def healed_as_announced(env: Environment) -> None:
+    """While a dead node's chunks are copied at a set rate, each estimate of the time that is left proves right."""
+    await env.put("film", 100 * env.cluster.settings.chunk_size)
+    operator, clock = (await env.client.enter()).operator, env.world.clock
+    estimates: list[tuple[float, float]] = []
+    env.cluster.chunks["chunk-4"].kill()
+    while (found := await operator.redundancy()).chunks or not estimates:
+        if found.left_ms is not None:
+            estimates.append((clock.now, found.left_ms / 1000))
+        await env.sleep(1.0)
+    check(len(estimates) > 10, f"there were only these estimates: {estimates}")
+    for at, seconds in estimates[3:]:  # the first second's worth goes at once
+        took = clock.now - at
+        check(abs(seconds - took) <= 2 + took / 3, f"{seconds} s were announced, and it took {took:.1f} s")
+
+
 SCENARIOS = (
+    Scenario("S12", "healing ends when it was announced", healed_as_announced, evolve(FIVE, move_rate=128 << 10)),
     Scenario("S03", "the surplus of a node that came back is trimmed", surplus_is_trimmed, FIVE),
     Scenario("S04", "an announced restart", announced_restart, FIVE),
     Scenario("S15", "a dead node is removed", dead_node_is_removed, FIVE),
