@@ -16,6 +16,7 @@ import os
 import platform
 import shutil
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
@@ -56,12 +57,14 @@ def could_not(what: str) -> None:
 
 
 def install_packages() -> None:
-    """One by one, so that a package that cannot be had keeps no other away."""
-    for program, packages in PACKAGES.items():
-        if not shutil.which(program):
-            say(f"installing {packages}")
-            if not apt_install(*packages.split()):
-                could_not(packages)
+    """All at once, and if that fails one by one, so that a package that cannot be had keeps no other away."""
+    missing = [packages for program, packages in PACKAGES.items() if not shutil.which(program)]
+    if missing:
+        say(f"installing {' '.join(missing)}")
+        if not apt_install(*" ".join(missing).split()):
+            for packages in missing:
+                if not apt_install(*packages.split()):
+                    could_not(packages)
 
 
 def install_playwright() -> None:
@@ -109,13 +112,16 @@ def main() -> None:
     LOG.parent.mkdir(exist_ok=True)
     if options.system:
         install_packages()
-        install_system()
-    install_playwright()
-    install_by_npm("axe-core", 4, AXE)
-    install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
-    if not shutil.which("minio"):
-        install_by_micromamba("MinIO", MINIO / "bin" / "minio", "minio-server")
-    install_by_micromamba("Kubernetes", KUBERNETES / "bin" / "helm", "kubernetes-helm", "kubernetes-server", "etcd")
+    with ThreadPoolExecutor(1) as beside:
+        system = beside.submit(install_system if options.system else lambda: None)
+        install_playwright()
+        install_by_npm("axe-core", 4, AXE)
+        install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
+        if not shutil.which("minio"):
+            install_by_micromamba("MinIO", MINIO / "bin" / "minio", "minio-server")
+        helm = KUBERNETES / "bin" / "helm"
+        install_by_micromamba("Kubernetes", helm, "kubernetes-helm", "kubernetes-server", "etcd")
+        system.result()
 
 
 if __name__ == "__main__":
