@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ctypes
 import os
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,10 +12,10 @@ from bench.lab.disks import LoopDisk
 from bench.lab.network import Network, NotPermitted
 from bench.lab.spinning import SpinningDisk
 from dfs.test.functional.served import ServeCase
-from dfs.test.harness import ServeCluster, require
+from dfs.test.harness import ServeCluster
+from dfs.test.harness.fork import enter_network
 
 CLIENT = 5
-CLONE_NEWNET = 0x40000000
 SIZE = 1500 << 20
 
 
@@ -32,20 +31,15 @@ class Laboratory(ServeCluster):
         except NotPermitted as error:
             raise SkipTest(str(error)) from None
         own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-        self.cleanup.callback(self.enter, own)
-        self.enter(os.open(self.namespace(CLIENT), os.O_RDONLY))
+        self.cleanup.callback(os.close, own)
+        self.cleanup.callback(enter_network, f"/proc/self/fd/{own}")
+        enter_network(self.namespace(CLIENT))
 
     def namespace(self, host: int) -> str:
-        return f"/run/netns/{self.lab.on(host)[-1]}"
+        return self.lab.path_of(host)
 
     def on(self, host: int) -> list[str]:
-        """Not `ip netns exec`, whose command would not see the disks that are mounted later."""
-        return ["nsenter", f"--net={self.namespace(host)}"]
-
-    def enter(self, namespace: int) -> None:
-        """This thread, and the threads and commands that it starts, use that network."""
-        require(ctypes.CDLL(None).setns(namespace, CLONE_NEWNET) == 0, "the network namespace cannot be entered")
-        os.close(namespace)
+        return self.lab.on(host)
 
     def disk(self, name: str) -> LoopDisk:
         try:

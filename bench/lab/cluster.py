@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.lab.network import HOSTS, Network, address
-from dfs.test.harness import DFS, Cluster, wait
+from dfs.cli.cluster.processes import TWISTD
+from dfs.test.harness import Cluster, wait
 
 MIB = 1 << 20
 META, CHUNK, CLIENT = (1, 2, 3), (1, 2, 3, 4), 5
 NEAR, FAR = (1, 2, CLIENT), (3, 4)
-TWISTD = str(Path(sys.executable).with_name("twistd"))
 TRANSFER = """
 import sys
 from dfs.client import blocking
@@ -39,7 +39,7 @@ class LinkCluster(Cluster):
     def build(self) -> None:
         self.network = Network(Path(self.folder), self._exits)
         self.file = Path(self.folder, "file")
-        self.dfs_program = [*self.network.on(CLIENT), *DFS]
+        self.dfs_program = [*self.network.on(CLIENT), *self.dfs_program]
         meta = {f"meta-{host}": f"{address(host)}:7000" for host in META}
         self.environment["DFS_META"] = ",".join(meta.values())
         self.run_dfs("init", "--key-file", "key").check_returncode()
@@ -54,7 +54,7 @@ class LinkCluster(Cluster):
         name = f"{kind}-{host}"
         words = f"-n --pidfile= dfs-{kind} --key-file key --data {name} --node-id {name}".split()
         with Path(self.folder, f"{name}.log").open("w") as log:
-            self.spawn([*self.network.on(host), TWISTD, *words, *flags], stdout=log, stderr=log)
+            self.spawn([*self.network.on(host), sys.executable, "-c", TWISTD, *words, *flags], stdout=log, stderr=log)
 
     def logs(self) -> str:
         return "".join(path.read_text() for path in Path(self.folder).glob("*.log"))

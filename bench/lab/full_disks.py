@@ -99,18 +99,18 @@ class FullDisksCase(ServeCase):
     def boot(self, **changes: str) -> Served:
         self.dir = str(self.loops[0].path)
         words = ["--address", self.address(1), "--name", "nas", *(str(disk.path) for disk in self.loops)]
-        self.running = self.start(words, ["env"], **changes)
+        self.running = self.start(words, **changes)
         self.until(lambda: "room" in self.running.out or self.running.process.poll() is not None, "the start", 120)
         self.assertIsNone(self.running.process.poll(), self.running.errors)
         return self.running
 
-    def build(self, count: int, store: str, sizes: Sequence[int] = SIZES, **changes: str) -> None:
+    def build(self, count: int, store: str, sizes: Sequence[int] = SIZES) -> None:
         if not is_installed(store):
             raise SkipTest(f"{store} is not installed")
         self.environment["DFS_STORE"] = store
         for size in sizes[:count]:
             self.plug(size)
-        self.boot(**changes)
+        self.boot()
         self.until(lambda: len(self.seats()) == min(3, count), "all members", 120)
         self.client = self.s3(f"http://{self.address(1)}:9000", send_timeout=AT_ONCE)
         self.client.create_bucket(Bucket=BUCKET)

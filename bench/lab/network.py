@@ -70,8 +70,13 @@ class Network:
             raise RuntimeError("the switch has ended")
 
     def on(self, host: int) -> list[str]:
-        """What goes before a command that is to run on the host."""
-        return ["ip", "netns", "exec", self._namespace(host)]
+        """What goes before a command that is to run on the host.  It is not `ip netns exec`, whose command would not
+        see the disks that are mounted later."""
+        return ["nsenter", f"--net={self.path_of(host)}"]
+
+    def path_of(self, host: int) -> str:
+        """Of the host's network namespace."""
+        return f"/run/netns/{self._namespace(host)}"
 
     def rate(self, host: int, mbit: int) -> None:
         """The rate of the host's cable, in both directions."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -13,8 +12,7 @@ from twisted.trial.unittest import SkipTest
 
 from bench.lab import full_disks
 from dfs.mount.fusermount import PROGRAM
-
-RELEASE = "edacbd4d"
+from dfs.test.functional.test_released import released_command
 
 
 class FullDiskTests(full_disks.FullDisksCase):
@@ -62,7 +60,7 @@ class FullDiskTests(full_disks.FullDisksCase):
         (disk,) = self.loops
         (disk.path / "metadata/ballast").unlink()  # as after the first start that failed
         with self.runaway([disk]):
-            served = self.start(["--address", self.address(1), str(disk.path)], ["env"])
+            served = self.start(["--address", self.address(1), str(disk.path)])
             self.until(lambda: "nothing is served" in served.errors, "a complaint", 60)
         self.assertIn("Remove what other programs have stored there", served.errors)
         self.assertNotIn("--recover", served.errors)
@@ -115,17 +113,13 @@ class FullDiskTests(full_disks.FullDisksCase):
 
     def test_stopped_by_the_third_release(self) -> None:
         """That release let one upload take the members' space, and then had no leader.  This one serves its disks."""
-        old = Path(self.folder, "old")
-        old.mkdir()
-        unpack = f"git archive {RELEASE} dfs twisted | tar -x -C {shlex.quote(str(old))}"
-        if subprocess.run(unpack, shell=True, cwd=Path(__file__).parents[2], check=False).returncode:  # noqa: S602
-            raise SkipTest(f"git does not have the commit {RELEASE}")
-        self.build(4, "semidbm", sizes=(640, 640, 640, 640), PYTHONPATH=str(old))
-        for key in ("kept", "first", "second"):
-            self.put(key, 3 << 20)
-        self.assertTrue((self.loops[0].path / "metadata/raft/reserve").exists(), "it is not that release")
-        self.endless_pipe(PYTHONPATH=str(old), DFS_PATIENCE="5")
-        self.until(lambda: self.status()["leader"] is None, "the end of that cluster", 60)
+        with released_command(self, "edacbd4d"):
+            self.build(4, "semidbm", sizes=(640, 640, 640, 640))
+            for key in ("kept", "first", "second"):
+                self.put(key, 3 << 20)
+            self.assertTrue((self.loops[0].path / "metadata/raft/reserve").exists(), "it is not that release")
+            self.endless_pipe(DFS_PATIENCE="5")
+            self.until(lambda: self.status()["leader"] is None, "the end of that cluster", 60)
         self.power_off(self.running)
         self.boot()
         self.goes_on()

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -14,8 +13,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bench.mount import mounted
-from dfs.test.harness import DFS, Cluster
+from dfs.test.harness import ServeCluster
 
+FILES = ["api.py", *(f"{top}/{n % 3}/{'x' * n}" for top in ("small", "admin", "other") for n in range(1, 11))]
 SCRIPTS = {
     "tar": "tar c tree > tree.tar; tar xf tree.tar -C a; tar df tree.tar -C b",
     "rsync": """rsync -a tree/ a/rsync; echo more >> tree/api.py; rsync -a --inplace tree/ a/rsync
@@ -35,10 +35,8 @@ SCRIPTS = {
             add & add; wait $!; sqlite3 a/$mode.db 'delete from t where rowid % 2; vacuum'
             test "$(sqlite3 b/$mode.db 'pragma integrity_check; select count(*) from t' | xargs)" = 'ok 20'
         done""",
-    "cat, while the leader and a chunk server die": """head -c 30M /dev/urandom > large
-        leader=$(dfs status | awk '$1 == "leader" { sub(",", ""); print $2 }')
-        { head -c 20M large; dfs cluster kill $leader >&2; dfs cluster kill chunk-1 >&2; tail -c 10M large; } |
-            cat > a/large
+    "cat, while all servers are killed": """head -c 30M /dev/urandom > large
+        { head -c 20M large; kill -9 $STORAGE; tail -c 10M large; } | cat > a/large
         cmp large b/large""",
 }
 """By the program that each needs.  ``a`` and ``b`` are the mounts."""
@@ -46,22 +44,24 @@ SCRIPTS = {
 
 def main() -> int:
     failed = False
-    with Cluster(DFS) as cluster, ExitStack() as mounts:
-        cluster.up(3, 3, DFS_READ_GRACE="0")
+    with ServeCluster() as cluster, ExitStack() as mounts:
+        served = cluster.serve_new(3, DFS_READ_GRACE="0")
         for name in "ab":
             mounts.enter_context(mounted(cluster, name))
         tree = Path(cluster.folder, "tree")
-        shutil.copytree(Path(__file__).parents[2] / "dfs/client", tree, ignore=shutil.ignore_patterns("__pycache__"))
+        for name in FILES:
+            (tree / name).parent.mkdir(parents=True, exist_ok=True)
+            (tree / name).write_bytes(name.encode() * len(name) ** 2)
         (tree / "empty").mkdir(0o700)
         (tree / "link").symlink_to("api.py")
         (tree / "a größer one").write_bytes(os.urandom(9 << 20))
-        dfs = f'dfs() {{ {shlex.join(DFS)} "$@" --dir cluster; }}\n'
+        cluster.environment["STORAGE"] = str(served.pid_of("storage"))
         for name, script in SCRIPTS.items():
             if not shutil.which(name.partition(",")[0]):
                 print(f"{name}: not installed")
                 continue
             done = subprocess.run(
-                ["bash", "-exo", "pipefail", "-c", dfs + script], cwd=cluster.folder, input="", capture_output=True,
+                ["bash", "-exo", "pipefail", "-c", script], cwd=cluster.folder, input="", capture_output=True,
                 env=cluster.environment, text=True, check=False, timeout=600,
             )  # fmt: skip
             failed |= bool(done.returncode)

@@ -19,7 +19,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bench.mount import mounted
-from dfs.test.harness import DFS, Cluster
+from dfs.test.harness import DFS, ServeCluster
 
 GROUPS = "open unlink mkdir rmdir rename truncate ftruncate symlink utimensat"
 
@@ -79,8 +79,8 @@ def main() -> int:
     if options.pjdfstest and not (options.pjdfstest.parent / "tests").is_dir():
         parser.error(f"there is no folder `tests` beside {options.pjdfstest}")
     flags = ["--allow-other"] if options.pjdfstest else []
-    with Cluster(DFS) as cluster, ExitStack() as mounts:
-        cluster.up(1, 3, DFS_READ_GRACE="0")
+    with ServeCluster(DFS) as cluster, ExitStack() as mounts:
+        cluster.serve_new(3, DFS_READ_GRACE="0")
         folder = mounts.enter_context(mounted(cluster, "mount", *flags))
         is_right = not options.fsx or fsx(options.fsx, cluster.folder, Path(folder), options.operations)
         if options.pjdfstest:

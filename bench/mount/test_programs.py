@@ -11,7 +11,7 @@ import tempfile
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from bench.mount import old_kernel, programs
-from dfs.mount.test.mounts import need_fuse
+from dfs.mount.test.functional.mounts import need_fuse
 from dfs.test.pieces import ROOT
 
 

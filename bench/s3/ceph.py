@@ -38,7 +38,7 @@ def suite_python() -> str:
 def configuration(gateway: Served) -> str:
     """All users of the suite have the same key."""
     settings = {
-        "host": "127.0.0.1",
+        "host": gateway.cluster.address(1),
         "port": gateway.http.rpartition(":")[2],
         "is_secure": False,
         "access_key": gateway.keys[0],

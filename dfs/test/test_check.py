@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ast
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -105,13 +107,24 @@ class RunnerTests(TreeCase):
         return (self.tree / "notes").read_text().split()
 
     def test_unsteady(self) -> None:
-        """A test on real processes that fails runs again after all others.  If it passes, its failure is printed."""
-        self.module(FUNCTIONAL, a="assert note('a') > 1, 'too early'", b="note('b')")
+        """A test on real processes that passes only when it runs again, alone, fails the run.  Both logs are kept."""
+        self.module(FUNCTIONAL, a="print('try', count := note('a')); assert count > 1, 'too early'", b="note('b')")
         self.module("bench/lab/test_new.py", c="note('c')")
-        out = self.ends(self.check("functional", "lab"), 0, "3 passed, 0 failed, 0 skipped")
+        out = self.ends(self.check("functional", "lab"), 1, "2 passed, 1 failed, 0 skipped")
         self.assertEqual((sorted(self.notes()), self.notes()[-1]), (["a", "a", "b", "c"], "a"))
-        self.assertIn("too early", out.partition("UNSTEADY dfs.test.functional.test_new.Tests.test_a")[2])
+        self.assertIn("too early", out)
         self.assertIn("unsteady dfs.test.functional.test_new.Tests.test_a", out.splitlines())
+        for number, logs in enumerate(re.findall(r"\.build/\S+", out.partition("UNSTEADY")[2])[:2], 1):
+            self.assertIn(f"try {number}", (self.tree / logs / "output.txt").read_text())
+        self.assertEqual(number, 2)
+
+    def test_costs(self) -> None:
+        """The CPU time of each group and of the dearest tests is printed, with that of a daemon which a test ran."""
+        busy = "import time\nwhile time.process_time() < 1.1: pass"
+        daemon = f"{shlex.join([sys.executable, '-c', busy])} &"
+        self.module(FUNCTIONAL, dear=f"subprocess.check_output({daemon!r}, shell=True)", cheap="pass")
+        out = self.ends(self.check("functional"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertRegex(out, r"^functional \([1-9] s of CPU time.*\n +[1-9]\.\d s of CPU time .*test_dear\n\d+ s\n")
 
     def test_failed(self) -> None:
         """A test that fails again, or is skipped then, counts as one failure.  A unit test has no second run."""
@@ -121,13 +134,6 @@ class RunnerTests(TreeCase):
         self.module("dfs/room/test/test_new.py", unit="assert note('unit') > 1")
         self.ends(self.check("functional", "units"), 1, "1 passed, 3 failed, 0 skipped")
         self.assertEqual(sorted(self.notes()), ["a", "a", "b", "b", "unit"])
-
-    def test_unsteady_among_units(self) -> None:
-        """A test on real processes in a batch of unit tests runs again too, without the others of its batch."""
-        self.module("dfs/room/test/test_new.py", "    on_processes = True", a="assert note('a') > 1", b="note('b')")
-        out = self.ends(self.check("units"), 0, "2 passed, 0 failed, 0 skipped")
-        self.assertEqual(self.notes(), ["a", "b", "a"])
-        self.assertIn("unsteady dfs.room.test.test_new.Tests.test_a", out.splitlines())
 
     def test_many_failures(self) -> None:
         """When five tests have failed twice, the others count as failed without a second run."""
@@ -148,13 +154,6 @@ class RunnerTests(TreeCase):
         self.module("dfs/test/functional/test_dying.py", a="os._exit(0)")
         self.write("dfs/test/functional/test_empty.py", "")
         self.assertIn("nothing_of_this_name", self.ends(self.check("functional"), 1, "2 passed, 3 failed, 0 skipped"))
-
-    def test_empty_in_a_batch(self) -> None:
-        """A module without tests fails also if others of its batch have some."""
-        self.module("dfs/room/test/test_new.py", a="pass")
-        self.write("dfs/room/test/test_empty.py", "class Tests:\n    def test_a(self): pass\n")
-        out = self.ends(self.check("units"), 1, "1 passed, 1 failed, 0 skipped")
-        self.assertIn("failed run of dfs.room.test.test_empty", out.splitlines())
 
     def test_never_run(self) -> None:
         """A test fails if nothing would run its body.  Trial's TestCase does run a coroutine."""
@@ -186,7 +185,7 @@ class RunnerTests(TreeCase):
         limit = "note(round(signal.getitimer(signal.ITIMER_REAL)[0] / 100))"
         self.module(FUNCTIONAL, a=f"assert {limit} > 1")
         self.module("bench/lab/test_new.py", b=limit)
-        self.ends(self.check("functional", "lab"), 0, "2 passed, 0 failed, 0 skipped")
+        self.ends(self.check("functional", "lab"), 1, "1 passed, 1 failed, 0 skipped")
         self.assertEqual(sorted(self.notes()), ["4", "4", "9"])
         done = self.check_after("groups.execute = lambda words, log, timeout: print(timeout) or 0", "ruff")
         self.assertIn("300.0", done.stdout.splitlines())

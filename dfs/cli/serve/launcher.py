@@ -75,7 +75,7 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     return [f"{kind}-{number}" for number in range(1, count + 1)]
 
 
-def _prepare_for_sharing() -> None:
+def prepare_for_sharing() -> None:
     """Do once what every process would do, because a fork gets its own copy of each page that it writes to."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -114,7 +114,7 @@ class Launcher:
     """
 
     def __init__(self, processes: int, disks: int, log: Log) -> None:
-        _prepare_for_sharing()
+        prepare_for_sharing()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._processes, self._disks = processes, disks
         self._links: dict[str, _Link] = {}

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -42,8 +41,6 @@ with blocking.connect(sys.argv[1]) as fs:
 class RealClusterCase(SynchronousTestCase, Cluster):
     """Each test has a folder, and stops what it started whatever happens."""
 
-    timeout = 240
-    on_processes = True  # tools/check.py runs such a test once more if it fails, also outside this folder
 
     def setUp(self) -> None:
         Cluster.__init__(self)  # not earlier: trial also makes cases that it never runs
@@ -53,13 +50,10 @@ class RealClusterCase(SynchronousTestCase, Cluster):
         self.addCleanup(function, *arguments, **options)
 
     def python(self, script: str, *arguments: str) -> str:
-        """Run a script that uses the package, as users do; what it printed."""
-        command = [sys.executable, "-c", script, *arguments]
-        done = subprocess.run(
-            command, env=self.environment, cwd=self.folder, capture_output=True, text=True, check=False, timeout=TIMEOUT
-        )
-        self.assertEqual(done.returncode, 0, done.stderr)
-        return done.stdout
+        """Run a script that uses the package, in an interpreter of its own as users do; what it printed."""
+        done = self.execute(["env", sys.executable, "-c", script, *arguments])
+        self.assertEqual(done.returncode, 0, done.stderr.decode())
+        return done.stdout.decode()
 
     # ---- files -----------------------------------------------------------------------------
 
@@ -83,7 +77,8 @@ class RealClusterCase(SynchronousTestCase, Cluster):
 
     def assert_all_same(self, paths: dict[str, str]) -> None:
         """Read files through the Python API and compare each with a local one; ``paths`` by name."""
-        self.assertEqual(self.python(COMPARE, self.meta_addresses(), json.dumps(paths)), "")
+        done = self.execute([sys.executable, "-c", COMPARE, self.meta_addresses(), json.dumps(paths)])
+        self.assertEqual((done.returncode, done.stdout), (0, b""), done.stderr.decode())
 
     def states(self) -> dict[str, str]:
         """Of the chunk servers, by name, as metadata sees them."""
@@ -93,6 +88,10 @@ class RealClusterCase(SynchronousTestCase, Cluster):
         """Of each chunk."""
         chunks = self.document("stat", "--name", name)["chunks"]
         return [sum(replica["state"] == "alive" for replica in chunk["replicas"]) for chunk in chunks]
+
+    def schemes(self, name: str) -> set[str]:
+        """Of a file's chunks; "3" stands for copies."""
+        return {chunk.get("scheme", "3") for chunk in self.document("stat", "--name", name)["chunks"]}
 
     def chunk_files(self, node: str) -> list[str]:
         """Paths of the replicas on a node's disk."""

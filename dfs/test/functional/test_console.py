@@ -3,13 +3,13 @@
 import json
 from contextlib import closing
 from http.client import HTTPConnection
-from pathlib import Path
 
 from dfs.gateway.console.routes import API, CALLS
-from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
+from dfs.test.functional.cluster import TIMEOUT
+from dfs.test.functional.served import ServeCase
 
 
-class ConsoleTests(RealClusterCase):
+class ConsoleTests(ServeCase):
     def ask(self, route, headers, body=None, status=200):
         method, path = route.replace(self.url, "").split()
         with closing(HTTPConnection(self.url.removeprefix("http://"), timeout=TIMEOUT)) as connection:
@@ -32,8 +32,7 @@ class ConsoleTests(RealClusterCase):
 
     def test_console(self):
         """Every call needs a session and has the rights of its user; links end; health outlasts the cluster."""
-        self.environment["DFS_TRASH"] = "1h"
-        self.dfs("cluster", "up", "-m", "1", "-s", "3")
+        served = self.serve_new(3, DFS_TRASH="1h")
         ticket = self.ticket()
         self.admin = self.sign_in(ticket=ticket)
         self.ask("POST login", {"X-Dfs-Token": ""}, {"ticket": ticket}, 401)
@@ -45,9 +44,9 @@ class ConsoleTests(RealClusterCase):
         self.rights()
         self.figures()
         self.links()
-        self.kill("meta-1")
-        self.assertTrue(self.ask("GET health", self.admin)["stale"])
-        self.assertNotIn("Traceback", Path(self.dir, "gateway", "node.log").read_text())
+        self.unplug(*self.disks("disk2", "disk3"))
+        self.until(lambda: self.ask("GET health", self.admin)["stale"], "an old health report")
+        self.assertNotIn("Traceback", served.errors)
 
     def refusals(self):
         self.assertIn("<title>", self.ask("GET /_console/", {}))
@@ -71,12 +70,12 @@ class ConsoleTests(RealClusterCase):
             ("POST share", {"name": "private/b", "seconds": 60}),
             ("GET access", None),
             ("POST key", {"name": "admin"}),
-            ("POST whatif", {"names": ["chunk-1"]}),
+            ("POST whatif", {"names": ["m1-1"]}),
             ("GET notifications", None),
             ("POST add-notification", {"url": self.url}),
             ("POST remove-notification", {"target": self.url, "is_command": False}),
             ("POST test-notifications", {}),
-            ("POST node", {"name": "chunk-1", "change": "drain", "dry_run": False}),
+            ("POST node", {"name": "m1-1", "change": "drain", "dry_run": False}),
         ):
             self.ask(route, self.anna, body, 403)
 
@@ -89,8 +88,8 @@ class ConsoleTests(RealClusterCase):
         self.assertIn('dfs_bucket_bytes{bucket="box"} 10', page)
         self.assertNotRegex(page, "private|AsUser")
         for text in (page, self.dfs("metrics")):
-            self.assertIn('dfs_chunk_bytes_total{node="chunk-3",way="received"}', text)
-        self.assertRegex(self.dfs("top", "--interval", "0.1"), r"chunk-3 +alive +0\.0")
+            self.assertIn('dfs_chunk_bytes_total{node="m1-3",way="received"}', text)
+        self.assertRegex(self.dfs("top", "--interval", "0.1"), r"m1-3 +alive +0\.0")
 
     def links(self):
         def share(session, name):

@@ -6,6 +6,7 @@ import random
 from pathlib import Path
 
 from dfs.cli.cluster.config import free_ports
+from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase
 
 
@@ -25,8 +26,11 @@ class ForegroundTests(RealClusterCase):
 
     def test_one_cannot_start(self) -> None:
         """A chunk server that cannot start keeps no other server down: `up` starts them and fails, `run` serves."""
-        self.dfs("cluster", "up", "-m", "1", "-s", "3", "--no-gateway")
+        printed = self.dfs("cluster", "up", "-m", "1", "-s", "3")
+        url = self.document("cluster", "status")["gateway"]["url"]
+        self.assertIn(f"AWS_ENDPOINT_URL={url}", printed)
         self.dfs("cluster", "down")
+        self.assertTrue(is_free(int(url.rpartition(":")[2])))
         Path(self.dir, "chunk-2", "data", "identity").write_bytes(b"")
         self.assertIn("chunk-2 did not start", self.dfs("cluster", "up", code=1))
         self.assertIsNotNone(self.document("cluster", "status")["gateway"]["pid"])

@@ -6,7 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
+from dfs.test.functional.cluster import TIMEOUT
+from dfs.test.functional.served import ServeCase
 
 ROOT = Path(__file__).parents[3]
 
@@ -62,13 +63,10 @@ print(fs.find("t"))
 """
 
 
-class FsspecTests(RealClusterCase):
-    """On a cluster of one metadata server and three chunk servers."""
-
+class FsspecTests(ServeCase):
     def test_fsspec(self) -> None:
         """fsspec's own tests for file systems pass, and pandas, pyarrow and DuckDB read and write."""
-        self.up(meta=1, chunks=3)
-        self.environment["DFS_META"] = self.nodes()["meta-1"]["address"]
+        self.serve_new(3)
         found = self.python(PROGRAM, self.dfs("user", "add", "anna", "--allow", "t/:read").strip())
         self.assertEqual(found, "['t/a.csv.gz', 't/a.parquet', 't/b.parquet', 't/parts/part-0.parquet']\n")
         tests = ROOT / "dfs" / "fsspec" / "test" / "abstract.py"

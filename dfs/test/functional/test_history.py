@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from dfs.mount.fusermount import PROGRAM
-from dfs.test.functional.cluster import RealClusterCase
+from dfs.test.functional.served import ServeCase
 
 FILES = {"a": b"first", "sub/large": bytes(range(256)) * 20_000}
 FSSPEC = """
@@ -31,11 +31,10 @@ def contents(folder):
     return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-class HistoryTests(RealClusterCase):
+class HistoryTests(ServeCase):
     def test_wrecked_folder(self):
         """After `sync --delete` has wrecked a folder, its printed line undoes that, and every door reads the past."""
-        self.up(meta=1, chunks=1, DFS_TRASH="1h", DFS_REPLICATION="1")
-        self.environment["DFS_META"] = self.nodes()["meta-1"]["address"]
+        self.serve_new(DFS_TRASH="1h")
         for side, files in ("good", FILES), ("bad", {"a": b"wrecked", "new": b""}):
             for name, content in files.items():
                 Path(self.folder, side, name).parent.mkdir(parents=True, exist_ok=True)

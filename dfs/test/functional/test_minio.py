@@ -10,16 +10,22 @@ from pathlib import Path
 from random import Random
 
 from dfs.cli.cluster.config import free_ports
-from dfs.client.sync.test.test_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
 from dfs.gateway.test.clients import boto_client
-from dfs.test.functional.cluster import TIMEOUT, RealClusterCase, end
+from dfs.test.functional.cluster import TIMEOUT, end
+from dfs.test.functional.served import ServeCase
+from dfs.test.functional.test_sync_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
 
 DOC = Path(__file__).parents[3] / "doc"
 KEYS = ("minio-user", "minio-secret")
 NO_MINIO = None if shutil.which("minio") else "MinIO is not installed"
 
 
-class GuideCase(RealClusterCase):
+class GuideCase(ServeCase):
+    def setUp(self):
+        super().setUp()
+        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
+        self.machines = {}
+
     def start_minio(self, host="127.0.0.1", port=0, **more):
         free, console = free_ports(2, Random())
         port = port or free
@@ -40,11 +46,10 @@ class GuideCase(RealClusterCase):
         return boto_client(self.url, KEYS)
 
     def start_cluster(self):
-        self.dfs("cluster", "up", "-m", "1", "-s", "1")
-        login = self.document("login", "--s3", data=b"")
-        return boto_client(
-            self.document("cluster", "status")["gateway"]["url"], (login["access_key_id"], login["secret_access_key"])
-        )
+        """A new one, on an address of its own.  Returns an S3 client."""
+        host = len(self.served) + 1
+        self.machines[self.disks(f"disk{host}")[0]] = self.serve(host, self.disks(f"disk{host}"))
+        return boto_client(f"http://{self.address(host)}:9000", self.admin_keys())
 
     def blocks(self, page):
         text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
@@ -53,7 +58,7 @@ class GuideCase(RealClusterCase):
 
     def type(self, block):
         """What it printed on stdout and on stderr."""
-        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.main --dir {shlex.quote(self.dir)} "$@"; }}'
+        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.entry --dir {shlex.quote(self.dir)} "$@"; }}'
         done = subprocess.run(
             ["bash", "-e", "-o", "pipefail", "-c", f"{dfs}\n{block}"], env=self.environment, cwd=self.folder,
             capture_output=True, text=True, check=False, timeout=2 * TIMEOUT,
@@ -62,7 +67,7 @@ class GuideCase(RealClusterCase):
         return done.stdout, done.stderr
 
     def lose_cluster(self):
-        self.dfs("cluster", "down")
+        self.power_off(self.machines[self.dir])
         shutil.rmtree(self.dir)
 
 
@@ -72,7 +77,6 @@ class MinioTests(GuideCase):
     def test_guides(self):
         """All buckets move in with their settings named, are mirrored, and come back twice after a cluster is lost."""
         minio = self.start_minio()
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment |= {**aws_environment(self.folder, self.url, KEYS), "DFS_REPLICATION": "1"}
         ours = self.start_cluster()
         for bucket in ("photos", "logs", "empty"):
@@ -149,10 +153,7 @@ class MinioTests(GuideCase):
 
     def second_site(self, add, run, promote, photos):
         self.type(add)
-        first, second = self.dir, self.dir + "2"
-        self.addCleanup(self.run_dfs, "cluster", "down", "--dir", first)
-        self.dir = second
-        theirs = self.start_cluster()
+        first, theirs, second = self.dir, self.start_cluster(), self.dir
         self.assertEqual(self.type(run)[1], "")
         self.dir = first
         self.lose_cluster()

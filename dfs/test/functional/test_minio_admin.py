@@ -8,7 +8,6 @@ from dfs.gateway.test.attempts import allowed, policy, statement
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.clients.installed import programs
 from dfs.test.functional.cluster import TIMEOUT
-from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
 
 POLICIES = {
@@ -66,7 +65,7 @@ GROUP = """
 """
 
 
-class MinioAdminTests(ServeCase, GuideCase):
+class MinioAdminTests(GuideCase):
     skip = NO_MINIO
 
     def setUp(self):

@@ -10,20 +10,17 @@ from http.client import HTTPConnection
 
 from dfs.client.sync.importing.test import estate
 from dfs.client.sync.test.proxy import Proxy
-from dfs.client.sync.test.test_s3 import LARGE, aws_environment, put_in_parts
 from dfs.gateway.test.clients import boto_client
-from dfs.test.functional.cluster import end
-from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
+from dfs.test.functional.test_sync_s3 import LARGE, aws_environment, put_in_parts
 
 
-class ImportTests(ServeCase, GuideCase):
+class ImportTests(GuideCase):
     skip = NO_MINIO
 
     def test_guide(self):
         """After a kill and more writes both sides are equal, and what was changed in dfs is never overwritten."""
         self.theirs = self.start_minio(self.address(1), 9000)
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment |= aws_environment(self.folder, self.url, KEYS) | {"DFS_ADDRESS": self.address(1)}
         self.dir = os.path.join(self.folder, "data")
         estate.set_up(self.url, KEYS)
@@ -61,7 +58,6 @@ class ImportTests(ServeCase, GuideCase):
         theirs = self.start_minio(MINIO_API_CORS_ALLOW_ORIGIN="https://app.example")
         self.addCleanup((proxy := Proxy(self.url)).stop)
         self.url, self.dir = proxy.url, os.path.join(self.folder, "data")
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment |= aws_environment(self.folder, self.url, KEYS) | {"DFS_ADDRESS": self.address(1)}
         self.serve_as("MINIO_DEFAULT_BUCKETS=open:download,brief\n" + self.blocks("from-minio.md")[0])
         ours = boto_client(f"http://{self.address(1)}:9100", KEYS)
@@ -105,7 +101,7 @@ class ImportTests(ServeCase, GuideCase):
 
     def killed(self):
         command = self.command("import", self.url, "--dir", self.dir, "--parallel", "1")
-        self.addCleanup(end, process := subprocess.Popen(command, env=self.environment, stdout=subprocess.DEVNULL))
+        process = self.spawn(command, stdout=subprocess.DEVNULL)
         self.until(lambda: self.ours.list_buckets()["Buckets"], "the first bucket")
         self.until(lambda: self.ours.list_objects_v2(Bucket="locked")["KeyCount"], "the first object")
         process.kill()

@@ -10,9 +10,7 @@ from dfs.test.functional.served import ServeCase
 class ServedMirrorTests(ServeCase):
     def test_served(self):
         """It begins once the mirror is added, outlasts a kill and an absent target, and stops with `dfs serve`."""
-        far = ("--dir", self.dir)
-        self.addCleanup(self.run_dfs, "cluster", "down", *far)
-        self.up(meta=1, chunks=1)
+        target, far = self.serve(2, self.disks("far")), ("--dir", self.dir)
         Path(self.folder, "far.login").write_text(self.dfs("user", "add", "near", "--allow", "copy/:all"))
         self.dfs("mkdir", "copy")
         self.dfs("snapshot", "schedule", "copy", "--every", "1h", "--count", "2", "--after-rounds")
@@ -29,10 +27,10 @@ class ServedMirrorTests(ServeCase):
         self.dfs("mirror", "add", "m", "photos")
         arrives("1")
         os.kill(served.pid_of("mirror m"), signal.SIGKILL)
-        self.run_dfs("cluster", "down", *far)
+        self.power_off(target)
         self.dfs("put", "-", "photos/2", data=b"text")
         self.until(lambda: self.status()["mirrors"][0]["problem"], "the problem in the status")
-        self.run_dfs("cluster", "up", "--no-gateway", *far)
+        self.power_on(target)
         arrives("2")
         self.until(lambda: "): current\n" in self.dfs("status"), "a current mirror")
         self.assertEqual(served.stop(), 0)

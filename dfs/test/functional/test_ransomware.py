@@ -7,10 +7,10 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
-from dfs.client.sync.test.test_s3 import LARGE, aws_environment
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.clients.installed import programs
 from dfs.test.functional.test_minio import KEYS, NO_MINIO, GuideCase
+from dfs.test.functional.test_sync_s3 import LARGE, aws_environment
 
 GOOD = {"a.jpg": b"a", "2026/b é.jpg": b"b", "gone": b"gone", "film": LARGE * 3}
 TIME = "2026-03-01T12:00"
@@ -20,7 +20,6 @@ MIRROR_KEYS = ("mirror", "MIRROR-SECRET")
 class RansomwareCase(GuideCase):
     def setUp(self):
         super().setUp()
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment["DFS_REPLICATION"] = "1"
         self.url = ""
 
@@ -50,10 +49,9 @@ class SecondClusterTests(RansomwareCase):
     def test_good_files_come_back(self):
         """They do from a copy that the first site pushed, whatever its login tries, and from one that was pulled."""
         prepare, push, restore = self.blocks("backups.md")[9:12]
-        first, second = self.dir, self.dir + "2"
-        for self.dir in (first, second):
-            self.addCleanup(self.run_dfs, "cluster", "down", "--dir", self.dir)
-            self.dfs("cluster", "up", "-m", "1", "-s", "1", "--no-gateway")
+        self.start_cluster()
+        self.start_cluster()
+        first, second = self.machines
         self.type(prepare)
         self.dir = first
         self.store(GOOD, "good")
@@ -103,7 +101,7 @@ class VersionedBucketTests(RansomwareCase):
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
         prepare, run, restore = self.blocks("backups.md")[12:]
         self.type(prepare)
-        self.dfs("cluster", "up", "-m", "1", "-s", "1", "--no-gateway")
+        self.start_cluster()
         self.store(GOOD, "good")
         self.assertEqual(self.type(run)[1], "")
         self.assertIs(self.document("mirror", "list")["keeps_past"], True)
@@ -116,7 +114,7 @@ class VersionedBucketTests(RansomwareCase):
         self.assertEqual(minio.get_object(Bucket="backup", Key="photos/film")["Body"].read(), b"encrypted")
         self.lose_cluster()
         self.erase_with_the_key(minio)
-        self.dfs("cluster", "up", "-m", "1", "-s", "1", "--no-gateway")
+        self.start_cluster()
         self.assertEqual(self.type(restore.replace(TIME, before))[1], "")
         self.assert_files("photos", GOOD)
         self.assertIn("4 were there already", self.type(restore.replace(TIME, before))[0])

@@ -56,3 +56,11 @@ class ReadmeTests(PageCase):
         """Each block works, and prints what the text says."""
         shell, () = self.begin("doc/tutorial.md")
         self.assertRegex(self.output_of(shell), r"(?s)\nhello\n.*restored.*disk2 on \S+ has failed.*all whole")
+
+
+class DemoTests(ServeCase):
+    def test_demo(self):
+        """`make demo` stores files, and has them back after a kill, after the loss of a disk and after an undo."""
+        self.command_timeout = 4 * TIMEOUT
+        done = self.execute([sys.executable, "-m", "dfs.cli.demo"])
+        self.assertEqual((done.returncode, done.stdout.count(b"Every byte is the same.")), (0, 3), done)

@@ -26,7 +26,7 @@ class RebuildTests(RealClusterCase):
 
     def carry_out(self, line: str) -> str:
         """Run a line of the script in a shell; what it printed."""
-        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.main "$@"; }}'
+        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.entry "$@"; }}'
         done = subprocess.run(
             ["bash", "-c", f"{dfs}\n{line}"],
             env={**self.environment, "DIR": self.dir},

@@ -7,7 +7,6 @@ import os
 import re
 import socket
 import subprocess
-import sys
 import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -54,11 +53,11 @@ def released_command(case: RealClusterCase, commit: str) -> Iterator[None]:
             raise SkipTest(f"git does not have the commit {commit}")
         tree.mkdir()
         subprocess.run(["tar", "-x", "-C", tree], input=packed.stdout, check=True)
-    case.dfs_program = ["env", f"PYTHONPATH={tree}", sys.executable, "-m", "dfs.cli.main"]
+    ours, case.dfs_program = case.dfs_program, ["env", f"PYTHONPATH={tree}", *case.dfs_program]
     try:
         yield
     finally:
-        case.dfs_program = ()
+        case.dfs_program = ours
 
 
 def check_command(case: RealClusterCase, commit: str) -> None:

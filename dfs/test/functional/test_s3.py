@@ -3,7 +3,6 @@
 import hashlib
 import os
 import socket
-import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
@@ -18,8 +17,8 @@ from botocore.exceptions import ClientError
 from dfs.cli.cluster.config import free_ports
 from dfs.cli.cluster.processes import TWISTD
 from dfs.gateway.test.clients import REGION, boto_client, client_environment, run_script
-from dfs.runtime.local_cluster import is_free
-from dfs.test.functional.cluster import TIMEOUT, RealClusterCase, end
+from dfs.test.functional.cluster import TIMEOUT
+from dfs.test.functional.served import ServeCase
 
 BOX = {"Bucket": "box"}
 LARGE = Random(1).randbytes(5 << 20)
@@ -38,14 +37,11 @@ def outcome(call, **arguments):
     return ""
 
 
-class S3Tests(RealClusterCase):
+class S3Tests(ServeCase):
     def test_gateway(self):
-        """`cluster up` starts a gateway that keeps the promises of doc/s3.md, and `down` stops it."""
-        self.environment["DFS_READ_GRACE"] = "600"
-        printed = self.dfs("cluster", "up", "-m", "1", "-s", "3")
-        self.url = self.document("cluster", "status")["gateway"]["url"]
-        self.assertIn(f"AWS_ENDPOINT_URL={self.url}", printed)
-        self.keys = keys_of(self.document("login", "--s3"))
+        """The gateway keeps the promises of doc/s3.md."""
+        served = self.serve_new(3, DFS_READ_GRACE="600")
+        self.url, self.keys = self.gateway_url, self.admin_keys()
         self.s3 = boto_client(self.url, self.keys)
         self.shared_with_the_command()
         self.listings()
@@ -59,9 +55,7 @@ class S3Tests(RealClusterCase):
         self.second_gateway()
         self.rules_go_with_their_bucket()
         self.outlives_the_cluster_key()
-        self.assertNotIn("Traceback", Path(self.dir, "gateway", "node.log").read_text())
-        self.dfs("cluster", "down")
-        self.assertTrue(is_free(int(self.url.rpartition(":")[2])))
+        self.assertNotIn("Traceback", served.errors)
 
     def send(self, method, path, body=b"", headers=(), url=None):
         """Sign and send a request just as it is given; its connection."""
@@ -234,7 +228,7 @@ class S3Tests(RealClusterCase):
         login = self.document("user", "add", "door", "--gateway")["login"]
         command = [sys.executable, "-c", TWISTD, "-n", "-l", "second.log", "dfs-s3", "--data=tls", "--domain=s3.test"]
         command += [f"--listen=tcp:{http}:interface=127.0.0.1", f"--https=tcp:{https}:interface=127.0.0.1"]
-        self.addCleanup(end, subprocess.Popen(command, cwd=self.folder, env={**self.environment, "DFS_LOGIN": login}))
+        self.spawn(command, env={**self.environment, "DFS_LOGIN": login})
         log = Path(self.folder, "second.log")
         self.until(lambda: log.exists() and "serving https" in log.read_text(), "the second gateway")
         hosted = self.send("GET", "/kept", b"", {"Host": "box.s3.test"}, f"http://127.0.0.1:{http}").getresponse()

@@ -26,7 +26,7 @@ class ScriptTests(RealClusterCase):
         """Run the script in a shell that ends with the first command that fails; what it printed."""
         lines = script(name)
         self.assertTrue(lines, f"the page has no script {name!r}")
-        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.main "$@"; }}'
+        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.entry "$@"; }}'
         done = subprocess.run(
             ["bash", "-e", "-c", f"{dfs}\n{lines}"],
             env={**self.environment, "DIR": self.dir},

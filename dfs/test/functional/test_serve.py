@@ -18,7 +18,6 @@ from pathlib import Path
 
 from cryptography import x509
 
-import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.test.functional.cluster import end

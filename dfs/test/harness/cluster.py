@@ -9,25 +9,27 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Self
 
 from dfs.cli.cluster.config import claim, read
 from dfs.cli.cluster.processes import running_pid
-from dfs.test.harness.fork import in_place
+from dfs.test.harness.fork import COMMAND, in_place
 from dfs.test.harness.processes import PATIENCE, TIMEOUT, Process, end, require, wait
 
 DFS = (sys.executable, "-m", "dfs.cli.entry")
 """The command of this tree, as it starts when it is installed."""
+LOGS = ("*.out", "*.err", "*.log", "state/*.log", "cluster*/*/*.log")
+"""Where in a cluster's folder its programs write."""
 
 
 class Cluster:
     """Use it with ``with``, which ends all that it has started.  What goes wrong raises AssertionError.
 
     :param folder: is kept at the end.  Without it the cluster has a temporary one.
-    :ivar dfs_program: the words that start `dfs`, such as those of another release.  If there are none, the command is
+    :ivar dfs_program: the words that start `dfs`, such as those of another release.  With the default, the command is
         a fork of this process, which is much quicker.
     :ivar environment: of all its programs.  It has none of the caller's DFS_ settings or logins.
     :ivar dir: what commands get as --dir.
@@ -35,7 +37,7 @@ class Cluster:
 
     command_timeout = TIMEOUT
 
-    def __init__(self, dfs_program: Sequence[str] = (), folder: str = "") -> None:
+    def __init__(self, dfs_program: Sequence[str] = COMMAND, folder: str = "") -> None:
         self.dfs_program = dfs_program
         self.folder = folder or tempfile.mkdtemp(prefix="dfs-cluster-")
         self.dir = os.path.join(self.folder, "cluster")
@@ -48,6 +50,8 @@ class Cluster:
         self.at_end(self._claims.close)
         if not folder:
             self.at_end(shutil.rmtree, self.folder, ignore_errors=True)
+        if kept := os.environ.get("KEEP_LOGS_IN"):
+            self.at_end(self._keep_logs, Path(kept, os.path.basename(self.folder)))
         self.at_end(self._stop_nodes)
 
     def __enter__(self) -> Self:
@@ -61,6 +65,11 @@ class Cluster:
     def at_end(self, function: Callable[..., object], *arguments: Any, **options: Any) -> None:
         """Call the function at the end, before those that were given earlier."""
         self._exits.callback(function, *arguments, **options)
+
+    def _keep_logs(self, target: Path) -> None:
+        for log in (path for pattern in LOGS for path in Path(self.folder).glob(pattern)):
+            target.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(log, target / "-".join(log.relative_to(self.folder).parts))
 
     def _stop_nodes(self) -> None:
         left = self.stop_all()
@@ -80,7 +89,7 @@ class Cluster:
     def spawn(self, command: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
         """Start a program in the folder.  It is killed at the end.  The options are those of Popen."""
         options = {"env": self.environment, "cwd": self.folder, **options}
-        process = subprocess.Popen(command, **options)
+        process = subprocess.Popen(command, preexec_fn=in_place(command, options["env"]), **options)
         self.at_end(end, process)
         return process
 
@@ -91,33 +100,30 @@ class Cluster:
             process = self.spawn(command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, **options)
         return Process(process, out, errors)
 
+    def execute(
+        self, command: Sequence[str], data: bytes | None = None, **changes: str
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Run a program in the folder, to its end."""
+        environment = {**self.environment, **changes}
+        return subprocess.run(
+            command, preexec_fn=in_place(command, environment), env=environment, cwd=self.folder, input=data,
+            capture_output=True, check=False, timeout=self.command_timeout,
+        )  # fmt: skip
+
     # ---- the command -----------------------------------------------------------------------
 
     def command(self, *words: str) -> list[str]:
         """The command line of `dfs`."""
-        return [*(self.dfs_program or (sys.executable, "-m", "dfs.cli.main")), *words]
-
-    def _fork(self, words: tuple[str, ...], changes: Mapping[str, str]) -> Callable[[], None] | None:
-        return None if self.dfs_program else in_place(words, {**self.environment, **changes})
+        return [*self.dfs_program, *words]
 
     def begin(self, *words: str, **options: Any) -> subprocess.Popen[bytes]:
         """Start a command on the cluster and go on."""
-        words = (*words, "--dir", self.dir)
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-        return self.spawn(self.command(*words), preexec_fn=self._fork(words, {}), **pipes, **options)
+        return self.spawn(self.command(*words, "--dir", self.dir), **pipes, **options)
 
     def run_dfs(self, *words: str, data: bytes | None = None, **changes: str) -> subprocess.CompletedProcess[bytes]:
         """Run a command to its end."""
-        return subprocess.run(
-            self.command(*words),
-            preexec_fn=self._fork(words, changes),
-            env={**self.environment, **changes},
-            cwd=self.folder,
-            input=data,
-            capture_output=True,
-            check=False,
-            timeout=self.command_timeout,
-        )
+        return self.execute(self.command(*words), data, **changes)
 
     def dfs(self, *words: str, code: int = 0, data: bytes | None = None, **changes: str) -> str:
         """Run a command on the cluster; what it printed.  Fails unless it ends with ``code``."""
@@ -201,7 +207,7 @@ class Cluster:
 
     def until(self, condition: Callable[[], Any], what: str, patience: float = PATIENCE) -> Any:
         """Ask until the answer is true, and return it.  A failure shows the state of the cluster."""
-        return wait(condition, what, patience, 0, self.situation)
+        return wait(condition, what, patience, situation=self.situation)
 
     def situation(self) -> str:
         """What the cluster says of itself, for the reader of a failure."""

@@ -17,7 +17,7 @@ PATIENCE = 60.0
 """Seconds for a condition to come true."""
 TIMEOUT = 90.0
 """Seconds for a command to end."""
-LONGEST_PAUSE = 0.3
+LONGEST_PAUSE = 1.0
 """Seconds between two questions, at most."""
 
 
@@ -34,12 +34,12 @@ def wait(
     condition: Callable[[], Any],
     what: str,
     patience: float = PATIENCE,
-    interval: float = 0.05,
+    interval: float = 0.02,
     situation: Callable[[], str] = str,
 ) -> Any:
     """Ask until the answer is true, and return it.  Raises AssertionError, with the text of ``situation``.
 
-    Between two questions the servers have the processors: for three times as long as the question took, and at least
+    Between two questions the servers have the processors: for ten times as long as the question took, and at least
     for ``interval``.
     """
     latest = time.monotonic() + patience
@@ -50,7 +50,7 @@ def wait(
         now = time.monotonic()
         if now > latest:
             raise AssertionError(f"{what} did not come within {patience:.0f} s\n{situation()}")
-        pause(max(interval, min(LONGEST_PAUSE, 3 * (now - asked))))
+        pause(max(interval, min(LONGEST_PAUSE, 10 * (now - asked))))
 
 
 def free_ports(count: int) -> list[int]:

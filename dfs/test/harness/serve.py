@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from functools import cached_property
 from random import Random
-from typing import Any
+from typing import Any, cast
 
 from dfs.test.harness.cluster import Cluster
 from dfs.test.harness.processes import Process, is_running, require
@@ -35,11 +35,10 @@ class ServeCluster(Cluster):
     def start(self, words: Sequence[str], before: Sequence[str] = (), **changes: str) -> Process:
         """Start `dfs serve` with these words.
 
-        :param before: a command that runs it, such as `ip netns exec`.
+        :param before: a command that runs it, such as `nsenter`.  With `env` it gets an interpreter of its own.
         """
         name, command = f"serve-{len(self.served)}", [*before, *self.command("serve", *words)]
-        fork = None if before else self._fork(("serve", *words), changes)
-        self.served.append(self.spawn_logged(name, command, env={**self.environment, **changes}, preexec_fn=fork))
+        self.served.append(self.spawn_logged(name, command, env={**self.environment, **changes}))
         return self.served[-1]
 
     def serving(self, served: Process) -> Process:
@@ -54,6 +53,30 @@ class ServeCluster(Cluster):
         words = ["--address", self.address(host), "--name", f"m{host}", "--any-folder", *flags, *disks]
         return self.serving(self.start(words, **changes))
 
+    def serve_new(self, disks: int = 1, *flags: str, **settings: str) -> Process:
+        """Serve so many new disks on one machine, whose gateway is at ``gateway_url``."""
+        self.environment.update(settings)
+        return self.serve(1, self.disks(*(f"disk{number}" for number in range(1, disks + 1))), *flags)
+
+    @property
+    def gateway_url(self) -> str:
+        """Of the first machine."""
+        return f"http://{self.address(1)}:9000"
+
+    def unplug(self, *disks: str) -> None:
+        """Take the folders away from under their servers."""
+        for disk in disks:
+            os.rename(disk, f"{disk}-unplugged")
+
+    def plug_in(self, *disks: str) -> None:
+        for disk in disks:
+            os.rename(f"{disk}-unplugged", disk)
+
+    def power_on(self, served: Process) -> Process:
+        """Repeat the command of a `dfs serve` that has ended, and wait until it serves."""
+        words = cast("list[str]", served.process.args)
+        return self.serving(self.start(words[words.index("serve") + 1 :]))
+
     def power_off(self, served: Process) -> None:
         """SIGKILL to `dfs serve` alone ends all its servers."""
         family = served.family()
@@ -66,6 +89,9 @@ class ServeCluster(Cluster):
         done = self.run_dfs("status", "--json", "--dir", self.dir)
         return json.loads(done.stdout) if done.returncode == 0 else {"meta": [], "chunk_servers": [], "leader": None}
 
+    def meta_addresses(self) -> str:
+        return ",".join(member["address"] for member in self.status()["meta"])
+
     def seats(self) -> list[str]:
         """The disks of the members, if all of them vote and answer."""
         members = self.status()["meta"]
@@ -74,6 +100,11 @@ class ServeCluster(Cluster):
 
     def disk_names(self) -> list[str]:
         return [server["name"] for server in self.status()["chunk_servers"]]
+
+    def admin_keys(self) -> tuple[str, str]:
+        """Admin's access key and secret."""
+        login = self.document("login", "--s3", data=b"")
+        return login["access_key_id"], login["secret_access_key"]
 
     def s3(self, url: str, keys: dict[str, str] | None = None, send_timeout: float = 2, **options: Any) -> Any:
         """:param send_timeout: botocore uses it for connecting and for each send."""

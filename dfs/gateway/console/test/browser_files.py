@@ -65,7 +65,7 @@ class FilesTests(BrowserCase):
 
     def test_first_visit(self):
         """A new user makes a bucket and a key, uploads by drag and shares a link; names are text everywhere."""
-        self.open_cluster(3, DFS_TRASH="7d")
+        self.open_served("a", "b", "c", DFS_TRASH="7d")
         self.look("empty")
         self.bucket_and_upload()
         self.preview_and_share()
@@ -98,7 +98,7 @@ class FilesTests(BrowserCase):
     def preview_and_share(self):
         self.page.get_by_title("climate.csv").click()
         self.sees(".pane pre", "12-21,attic")
-        self.sees(".pane", "3 of 3, on chunk-1, chunk-2 and chunk-3")
+        self.sees(".pane", "3 of 3, on m1-1, m1-2 and m1-3")
         self.look("files")
         self.page.get_by_title(MARKUP).click()
         self.sees(".pane pre", "<u>not underlined</u>")

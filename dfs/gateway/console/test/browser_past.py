@@ -24,7 +24,7 @@ class FamilyCase(BrowserCase):
     """A cluster with the bucket ``family``."""
 
     def open_family(self, servers):
-        self.open_cluster(servers, DFS_TRASH="7d")
+        self.open_served(*map(str, range(1, servers + 1)), DFS_TRASH="7d")
         self.client = self.s3(self.url)
         self.client.create_bucket(Bucket="family")
         for name, content in FAMILY.items():
@@ -263,10 +263,11 @@ class MirrorTests(FamilyCase):
 class DamageTests(FamilyCase):
     def test_dead_disk(self):
         """While a disk is healed a file shows its missing copy; a ZIP with a lost file is a failed download."""
-        self.open_cluster(4, DFS_MOVE_RATE="256KiB")
+        self.open_served("1", "2", "3", "4", DFS_MOVE_RATE="256KiB")
+        self.dfs("redundancy", "/", "3", "--yes")
         self.upload(self.local("film", 20 << 20), "films/a.mkv", "--chunk-size", "256KiB")
         self.upload(self.local("scrap", 1 << 20), "films/z.tmp", "--replication", "1")
-        self.kill(self.document("stat", "films/z.tmp")["chunks"][0]["replicas"][0]["node"])
+        self.unplug(*self.disks(self.document("stat", "films/z.tmp")["chunks"][0]["replicas"][0]["node"][-1]))
         self.until(lambda: "dead" in self.dfs("node", "list"), "a dead disk")
         self.visit("files/films/")
         self.open_file("a.mkv")
@@ -283,6 +284,7 @@ class SettingsTests(FamilyCase):
     def test_settings(self):
         """Each setting is changed on the page and seen by the commands; a user without the rights only sees them."""
         self.open_family(6)
+        self.dfs("redundancy", "/", "3", "--yes")
         self.make_public()
         self.press("Bucket settings", "link")
         self.sees("h1", "Files / family / Settings")
@@ -347,7 +349,7 @@ class SettingsTests(FamilyCase):
         self.sees("dialog", "With 1 copy they survive no lost server.")
         self.look("lower")
         self.press("Cancel")
-        self.assertIsNone(self.document("redundancy", "family")["folders"][0]["scheme"])
+        self.assertEqual(self.document("redundancy", "family")["folders"][0]["scheme"], "3")
         self.page.get_by_label("Erasure code 4+2").check()
         self.press("Save")
         self.says("Redundancy", "Erasure code 4+2Survives no lost disk")
@@ -420,7 +422,7 @@ class SettingsTests(FamilyCase):
         self.sees(".pane dl", "But some servers share a disk")
         self.sees(".pane dl", "governance until")
         self.look("shards")
-        self.kill("chunk-2")
+        self.unplug(*self.disks("6"))
         self.until(lambda: "dead" in self.dfs("node", "list"), "a dead disk")
         self.open_file("beach.raw")
         self.sees(".pane dl", "5 of 6 (4+2), on 5 serversSurvives the loss of 1 more disk.")

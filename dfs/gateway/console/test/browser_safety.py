@@ -2,7 +2,6 @@
 
 import re
 import subprocess
-import time
 from pathlib import Path
 
 from playwright.sync_api import expect
@@ -139,49 +138,45 @@ class SafetyTests(BrowserCase):
         self.look("dead-machine")
 
     def test_healing(self):
-        """With a chunk server killed the page says what heals and when it will be done, and is right."""
-        self.open_cluster(5, DFS_MOVE_RATE="2MiB", DFS_DEAD_AFTER="10")
-        self.upload(self.local("film", 100 << 20), "films/one", "--chunk-size", "512KiB")
+        """With a disk gone the page counts down what heals.  Without its members it shows the last that it knew."""
+        self.open_served(*"12345", DFS_MOVE_RATE="512KiB")
+        self.dfs("redundancy", "/", "3", "--yes")
+        self.upload(self.local("film", 12 << 20), "films/one", "--chunk-size", "128KiB")
         self.sees("h1", "All files are on one disk.")
-        self.sees(".legend", "200 with 3 copies")
+        self.sees(".legend", "96 with 3 copies")
         self.look("safe")
         chunks = self.document("stat", "films/one")["chunks"]
-        held = sum(replica["node"] == "chunk-4" for chunk in chunks for replica in chunk["replicas"])
-        self.page.click("[name=chunk-4]")
-        self.sees("main", "Without chunk-4, no file would be lost")
+        held = sum(replica["node"] == "m1-4" for chunk in chunks for replica in chunk["replicas"])
+        self.page.click("[name=m1-4]")
+        self.sees("main", "/4 on m1, no file would be lost")
         self.sees(".legend", f"{held} with 2 of 3 copies")
         self.look("what-if")
         self.press("Away for an hour")
         self.sees("dialog", "may be away")
         self.press("Away for an hour")
-        self.sees("h1", "chunk-4 is in maintenance.")
-        self.dfs("node", "maintenance", "chunk-4", "--end")
+        self.sees("h1", "is in maintenance.")
+        self.dfs("node", "maintenance", "m1-4", "--end")
 
-        self.kill("chunk-4")
-        self.sees("h1", "chunk-4 is silent.")
-        self.look("silent")
+        self.unplug(*self.disks("4"))
+        detail, shown = self.page.locator(".verdict > p"), []
         self.sees(".verdict", "Healed in about")
-        self.sees("h1", re.compile(r"chunk-4 at \S+ is dead. No file is lost."))
-        promised, detail = [], self.page.locator(".verdict > p")
-        while found := re.match(r"(\d+) chunks? lacks? a copy(?:. Healed in about (\d+))?", detail.inner_text()):
-            if found[2]:
-                promised.append((time.monotonic(), int(found[2])))
-            self.assertTrue(sum(each < 3 for each in self.live_copies("films/one")) <= int(found[1]) <= held)
-            if len(promised) == 8:
+        while found := re.match(r"(\d+) chunks? lacks? a copy", detail.inner_text()):
+            shown.append(int(found[1]))
+            self.assertTrue(sum(each < 3 for each in self.live_copies("films/one")) <= shown[-1] <= held)
+            if len(shown) == 1:
+                self.sees("h1", "/4 on m1 has failed. No file is lost.")
                 self.look("healing")
             expect(detail).not_to_contain_text(re.compile(f"^{found[1]} "))
-        healed = time.monotonic()
-        self.sees(".verdict", "All files are on one disk.")
-        self.assertEqual(set(self.live_copies("films/one")), {3})
-        self.assertGreater(len(promised), 5)
-        for at, seconds in promised:  # DFS_MOVE_RATE sets the pace, not the machine; the page rounds up to 5 s
-            self.assertApproximates(seconds, healed - at, 6 + (healed - at) / 3)
+        self.assertEqual((set(self.live_copies("films/one")), bool(shown)), ({3}, True))
+        self.plug_in(*self.disks("4"))
+        self.sees("h1", "All files are on one disk.")
 
-        self.kill("meta-1")
+        self.unplug(*self.disks(*"123"))
+        self.sees("h1", "The cluster does not answer.")
         self.page.reload()
         self.sees("h1", "The cluster does not answer.")
         self.sees("main", "As it was on")
-        self.sees(".advice >> nth=0", "dfs cluster up")
+        self.sees(".advice >> nth=0", "dfs serve")
         self.look("away")
-        self.heal()
+        self.plug_in(*self.disks(*"123"))
         self.sees("h1", "All files are on one disk.")

@@ -43,14 +43,8 @@ class BrowserCase(ServeCase):
         """Run `dfs serve` on folders of these names, and sign in as admin."""
         self.environment.update(settings)
         served = self.serve(1, self.disks(*disks))
-        self.open_console(f"http://{self.address(1)}:9000")
+        self.open_console(self.gateway_url)
         return served
-
-    def open_cluster(self, servers, **settings):
-        """Run `dfs cluster up`, whose servers can be killed one by one, and sign in as admin."""
-        self.environment.update(settings)
-        self.dfs("cluster", "up", "-m", "1", "-s", str(servers))
-        self.open_console(self.document("cluster", "status")["gateway"]["url"])
 
     def open_console(self, url):
         self.url, self.sites = url, [url, "data:"]

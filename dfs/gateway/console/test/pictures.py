@@ -1,5 +1,6 @@
 """Makes the two pictures of the README anew: `python -m twisted.trial dfs.gateway.console.test.pictures`."""
 
+import subprocess
 from pathlib import Path
 
 from dfs.gateway.console.test.chromium import BrowserCase
@@ -15,7 +16,9 @@ class Pictures(BrowserCase):
 
     def test_pictures(self):
         """A folder with a preview, and a cluster that heals."""
-        self.open_cluster(5, DFS_MOVE_RATE="2MiB")
+        disks = self.drives(*(names := [f"disk{number}" for number in range(1, 6)]))
+        self.open_served(*names, DFS_MOVE_RATE="2MiB")
+        self.dfs("redundancy", "/", "3", "--yes")
         Path(self.folder, "family/holiday").mkdir(parents=True)
         Path(self.folder, "family/climate.csv").write_text(CLIMATE)
         for name, size in (("contract.pdf", 900_000), ("holiday/beach.jpg", 3_000_000), ("wedding.mp4", 60 << 20)):
@@ -26,6 +29,6 @@ class Pictures(BrowserCase):
         self.sees(".pane pre", "12-21,attic")
         self.save("console-files.png")
         self.press("Safety", "link")
-        self.kill("chunk-4")
+        subprocess.run(["umount", "--lazy", disks[3]], check=True)
         self.sees(".verdict", "Healed in about")
         self.save("console-healing.png")

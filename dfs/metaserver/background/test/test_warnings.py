@@ -19,5 +19,5 @@ class SingleCopyTests(SynchronousTestCase):
     def test_alarm(self):
         """It says how many, why, and what to do; not while copies are made, nor where two copies are left."""
         (sentence,) = self.found(3, 5).values()
-        self.assertIn("no server for another: 3 (all other chunk servers are dead); start", sentence)
+        self.assertIn("no server for another: 3 (all other chunk servers are dead)", sentence)
         self.assertEqual([self.found(3, 0), self.found(3, 5, copying=1), self.found(0, 5)], [{}] * 3)

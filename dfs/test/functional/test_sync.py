@@ -11,7 +11,7 @@ from dfs.client.sync import disk
 from dfs.client.sync.compare import local_level
 from dfs.client.sync.disk import FromDisk
 from dfs.mount import fusermount
-from dfs.test.functional.cluster import RealClusterCase
+from dfs.test.functional.served import ServeCase
 
 STORE = """
 import sys
@@ -53,10 +53,10 @@ def contents(folder):
     return {str(path.relative_to(folder)): entry(path) for path in folder.rglob("*")}
 
 
-class SyncTests(RealClusterCase):
+class SyncTests(ServeCase):
     def test_commands(self):
         """Folders come back as they were, nothing outside them changes, and head and tail show the ends of files."""
-        self.up(meta=1, chunks=1, DFS_REPLICATION="1")
+        self.serve_new(DFS_REPLICATION="1")
         self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
         for step in (self.there_and_back, self.changes, self.refusals, self.obstacles, self.spared, self.ends_of_files):
             step()
@@ -79,7 +79,7 @@ class SyncTests(RealClusterCase):
         (self.a / "empty").chmod(0o700)
         self.assertEqual(self.both_ways(), [(6, 0), (6, 0)])
         self.assertEqual((self.b / "empty").stat().st_mode & 0o777, 0o700)
-        for paths in ([self.b / "image"], self.chunk_files("chunk-1")):
+        for paths in ([self.b / "image"], list(Path(self.dir).glob("chunks/**/*.chunk"))):
             self.assertLess(sum(os.stat(path).st_blocks * 512 for path in paths), 1 << 19)
         warned = self.run_dfs("set", "t/one", "replication=3", "--dir", self.dir).stderr
         self.assertIn(b"the file's replication stays", warned)
@@ -135,7 +135,7 @@ class SyncTests(RealClusterCase):
         (source / "full").mkdir(parents=True)
         (source / "moved").write_text("text")
         self.dfs("put", "c/moved", "c/old")
-        self.python(STORE, self.nodes()["meta-1"]["address"], "c/full/")
+        self.python(STORE, self.meta_addresses(), "c/full/")
 
         async def transfer_and_move(*arguments):
             await transfer(*arguments)
@@ -261,5 +261,5 @@ class SyncTests(RealClusterCase):
             self.assertEqual(tail.stdout.readline(), text)
 
     def from_python(self):
-        said = self.python(SYNC, self.nodes()["meta-1"]["address"])
+        said = self.python(SYNC, self.meta_addresses())
         self.assertEqual(said.splitlines(), ["2", "Incomplete", *["BadRequest"] * 3, "4 missing", "3 py/sub/c"])

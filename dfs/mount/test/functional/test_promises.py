@@ -14,7 +14,7 @@ from pathlib import Path
 from threading import Barrier
 
 from dfs.mount import fusermount
-from dfs.mount.test.mounts import MountCase, outlast_cache
+from dfs.mount.test.functional.mounts import MountCase, outlast_cache
 from dfs.test.functional.cluster import end
 
 
@@ -30,7 +30,7 @@ class PromiseCase(MountCase):
         self.addCleanup(close)
         return file
 
-    def start(self, *words):
+    def launch(self, *words):
         process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         self.addCleanup(end, process)
         return process
@@ -122,7 +122,7 @@ class IdentityTests(PromiseCase):
                 self.assertEqual(second.read(), b"other")
                 self.refused(errno.EAGAIN, fcntl.flock, second, fcntl.LOCK_SH | fcntl.LOCK_NB)
             self.assertEqual(subprocess.run(["flock", "-w", "0.1", path, "true"]).returncode, 1)
-            waiter = self.start("flock", path, "true")
+            waiter = self.launch("flock", path, "true")
             self.until_waiting(waiter)
             (self.a / "busy").mkdir()
             (self.a / "busy").rename(self.a / "waits for no lock")
@@ -141,7 +141,7 @@ class IdentityTests(PromiseCase):
 import fcntl, signal
 file = open({str(path)!r}, "r+"); fcntl.lockf(file, fcntl.LOCK_EX, 5, 10); print(flush=True)
 signal.sigwait([signal.SIGUSR1]); open({str(path)!r}).close(); print(flush=True); signal.pause()"""
-        other = self.start(sys.executable, "-c", f"import signal; signal.pthread_sigmask(0, [signal.SIGUSR1]){script}")
+        other = self.launch(sys.executable, "-c", f"import signal; signal.pthread_sigmask(0, [signal.SIGUSR1]){script}")
         other.stdout.readline()
         (self.b / "job.lock").write_bytes(b"again")
         self.assertEqual(holder(), (fcntl.F_WRLCK, 0, 10, 5, other.pid))
@@ -280,9 +280,9 @@ class DurabilityTests(PromiseCase):
         for file in (log, table):
             file.write(b"1")
             os.fsync(file)
-        self.kill("meta-1")
+        self.power_off(self.machine)
         script = "import os, signal, sys; signal.signal(signal.SIGUSR1, lambda *_: 0); os.stat(sys.argv[1])"
-        calm = self.start(sys.executable, "-c", script, patient / "table")
+        calm = self.launch(sys.executable, "-c", script, patient / "table")
         self.until_waiting(calm)
         calm.send_signal(signal.SIGUSR1)
         for number, words in (
@@ -290,7 +290,7 @@ class DurabilityTests(PromiseCase):
             (signal.SIGKILL, ["ls", patient]),
             (signal.SIGINT, [sys.executable, "-c", script.replace("USR1", "INT"), patient / "log"]),
         ):
-            process = self.start(*words)
+            process = self.launch(*words)
             self.until_waiting(process)
             process.send_signal(number)
             self.assertNotEqual(process.wait(30), 0)
@@ -299,7 +299,7 @@ class DurabilityTests(PromiseCase):
                 file.write(b"2")
             list(pool.map(lambda file: self.refused(errno.EIO, os.fsync, file), (log, table)))
         self.assertEqual(self.kept(), b"\0002")
-        self.heal()
+        self.machine = self.power_on(self.machine)
         self.ends(calm)
         for file in (log, table):
             file.write(b"3")

@@ -12,7 +12,7 @@ import stat
 from pathlib import Path
 from random import Random
 
-from dfs.mount.test.mounts import MountCase, outlast_cache
+from dfs.mount.test.functional.mounts import MountCase, outlast_cache
 
 SEEDS = range(*map(int, os.environ.get("MOUNT_SEEDS", "0:4").split(":")))
 TURNS, CALLS = 3, 120

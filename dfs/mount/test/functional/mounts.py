@@ -7,11 +7,10 @@ from threading import Event
 
 from twisted.trial.unittest import SkipTest
 
-from dfs.cli.cluster import lifecycle
 from dfs.client.errors import LocalFileError
 from dfs.mount import fusermount
 from dfs.mount.inodes import FRESH
-from dfs.test.functional import cluster
+from dfs.test.functional.served import ServeCase
 
 
 def outlast_cache():
@@ -28,16 +27,16 @@ def need_fuse(folder):
     fusermount.unmount(folder)
 
 
-class MountCase(cluster.RealClusterCase):
+class MountCase(ServeCase):
     """The limits of time are wide, because these tests also run in User-Mode Linux, which starts programs slowly."""
+
+    command_timeout = 600
 
     def setUp(self):
         super().setUp()
         need_fuse(self.folder)
-        self.patch(lifecycle, "START_TIMEOUT", 300)  # commands are forks of this process
-        self.patch(cluster, "TIMEOUT", 600)
         times = {"DFS_DEAD_AFTER": "600", "DFS_SUSPECT_AFTER": "60", "DFS_HEARTBEAT_INTERVAL": "2"}
-        self.up(meta=1, chunks=1, DFS_REPLICATION="1", DFS_READ_GRACE="600", **times)
+        self.machine = self.serve_new(DFS_READ_GRACE="600", **times)
 
     def mount(self, name, **settings):
         """The folder of a new mount."""

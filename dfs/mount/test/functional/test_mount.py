@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 from dfs.mount import channel, fusermount
-from dfs.mount.test.mounts import MountCase
+from dfs.mount.test.functional.mounts import MountCase
 
 MIB = 1 << 20
 
@@ -144,12 +144,12 @@ class MountTests(MountCase):
     def lost_cluster(self):
         content, hasty = os.urandom(5 * MIB), self.mount("hasty", DFS_PATIENCE="4")
         with (hasty / "file").open("wb", 0) as file:
-            self.kill("meta-1")
+            self.power_off(self.machine)
             file.write(content)
             listing = subprocess.Popen(["ls", hasty], stderr=subprocess.PIPE, env={**os.environ, "LC_ALL": "C"})
             self.refused(errno.EIO, file.close)
         self.assertIn(b"Input/output error", listing.communicate()[1])
         self.assertTrue(self.kept() == content)
-        self.heal()
+        self.machine = self.power_on(self.machine)
         self.assertEqual([(each / "file").read_bytes() for each in (self.a, hasty)], [b"saved"] * 2)
         self.assertEqual(len(os.listdir(Path(self.folder, "state/mount"))), 3)

@@ -7,7 +7,8 @@ from pathlib import Path
 from threading import Timer
 
 from dfs.gateway.notify.test.receiver import Receiver
-from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
+from dfs.test.functional.cluster import TIMEOUT
+from dfs.test.functional.served import ServeCase
 
 FEED = """
 import sys
@@ -36,11 +37,11 @@ asyncio.run(later(half.position))
 """
 
 
-class WatchTests(RealClusterCase):
+class WatchTests(ServeCase):
     def test_watch(self):
         """Each change arrives in order and at least once, across kills and outages, and a gap is never silent."""
-        self.up(meta=1, chunks=1, DFS_REPLICATION="1")
-        self.meta = self.nodes()["meta-1"]["address"]
+        self.machine = self.serve_new(DFS_REPLICATION="1")
+        self.meta = self.meta_addresses()
         self.dfs("put", "-", "p/old", data=b"")
         self.assertIn("has no feed", self.dfs("watch", "p", code=1))
         self.python(FEED, self.meta, "p", "on")
@@ -50,7 +51,7 @@ class WatchTests(RealClusterCase):
     def printed(self):
         once = ("watch", "p/in", "--once", "--position-file", "at", "--json")
         self.assertEqual(self.dfs(*once), "")
-        self.start = json.loads(Path(self.folder, "at").read_text())["position"]
+        self.position = json.loads(Path(self.folder, "at").read_text())["position"]
         for name in ("p/in/a", "p/inside"):
             self.dfs("put", "-", name, data=b"text")
         self.dfs("mv", "p/in/a", "p/in/c")
@@ -58,7 +59,7 @@ class WatchTests(RealClusterCase):
         found = [(each["event"], each["name"], each["size"]) for each in events]
         self.assertEqual(found, [("put", "p/in/a", 4), ("deleted", "p/in/a", 0), ("put", "p/in/c", 4)])
         self.assertEqual(self.dfs(*once), "")
-        repeated = self.python(FOLLOW, self.meta, str(self.start))  # from the middle of the rename on
+        repeated = self.python(FOLLOW, self.meta, str(self.position))  # from the middle of the rename on
         self.assertEqual(repeated, "DELETED p/in/a\nPUT p/in/c\nPUT p/in/new\n")
 
     def posted(self):
@@ -85,10 +86,10 @@ class WatchTests(RealClusterCase):
         says(watcher := begin(), b"it answered 500")
         receiver.status = 200
         says(watcher, b"takes events again")
-        self.kill("meta-1")
+        self.power_off(self.machine)
         says(watcher, b"trying again; no change is missed")
         del self.environment["DFS_PATIENCE"]
-        self.heal()
+        self.power_on(self.machine)
         self.dfs("rm", "p/in/c")
         self.until(lambda: len(receiver.calls) >= 3, "three events")
         records = [body["Records"][0] for _, _, body in receiver.calls]
@@ -110,7 +111,7 @@ class WatchTests(RealClusterCase):
         self.dfs("versioning", "p", "--enable")
         self.dfs("put", "--force", "-", "p/v/stays", data=b"2")
         self.dfs("versions", "p/v/stays", "--erase", "null")
-        receiver, once = Receiver(self), ("watch", "p/v", "--once", "--after", str(self.start))
+        receiver, once = Receiver(self), ("watch", "p/v", "--once", "--after", str(self.position))
         self.assertEqual([line.split()[1] for line in self.dfs(*once).splitlines()], ["put", "put", "erased"])
         self.dfs(*once, "--webhook", f"http://{receiver.address}/")
         self.assertEqual([body["Records"][0]["eventName"] for _, _, body in receiver.calls], ["ObjectCreated:Put"] * 2)
@@ -119,7 +120,7 @@ class WatchTests(RealClusterCase):
         self.python(FEED, self.meta, "p", "off", "p", "on")
         Path(self.folder, "mine").write_text("[]")
         for words, code, sentence in (
-            (f"p --after {self.start}", 3, "were missed"),
+            (f"p --after {self.position}", 3, "were missed"),
             (f"p --after {1 << 70}", 1, "never had the position"),
             ("p --position-file at", 2, "another folder"),
             ("p --position-file mine", 2, "not written by"),
