@@ -19,10 +19,10 @@ ONLY =
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
-	@echo 'make test             10 to 20 minutes: lint, documents, unit tests, the shorter tests on real processes'
-	@echo 'make test-rest        the other tests on real processes, browser, lab, mount, planted bugs, counts, more seeds'
+	@echo 'make test             4 minutes: lint, documents, unit tests, the README and a story on a real dfs serve'
+	@echo 'make test-rest        simulations, the other tests on real processes, browser, lab, mount, planted bugs, counts'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
-	@echo '                      groups: lint documents units functional browser lab mount planted counts seeds'
+	@echo '                      groups: lint documents units simulated functional browser lab mount planted counts seeds'
 	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
 	@echo 'make lint             ruff, mypy and the arrows between packages'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'

@@ -5,8 +5,8 @@
 A word is a group of tools/groups.py, or a part of the names of tests; with words, only these run.  Words that spell
 a whole name, such as `dfs sim --seed 5`, choose only that.  Each check and each test counts as one, and the last line
 says `N passed, N failed, N skipped`.  A skip that tools/allowed_skips.txt does not list is a failure.  A test on real
-processes that fails runs once more at the end, alone.  If it passes then, it is printed as unsteady and counts as
-passed.  Logs are in .build/.
+processes that fails runs once more at the end, alone.  If it passes then, it is printed as unsteady, and still counts
+as failed.  Logs are in .build/.
 """
 
 from __future__ import annotations
@@ -21,13 +21,15 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from groups import Group, all_groups, chosen_plants, quick, second_run
+from groups import Group, all_groups, chosen_plants, quick
 from jobs import Done, Job, run_jobs
 from planted import judge
-from trials import BUILD, ROOT, Outcome
+from trials import BUILD, ROOT, Outcome, import_product
 
 MOST_FAILED_TWICE = 5
 """After so many tests have failed alone too, no more are run again: the run has failed, and each may take minutes."""
+DEAREST = 10
+"""So many tests are printed with their CPU time, if it is a second or more."""
 
 
 def failures(outcomes: Iterable[Outcome]) -> list[Outcome]:
@@ -81,42 +83,30 @@ def filtered(groups: dict[str, Group], wanted: Callable[[str, str], bool]) -> di
 
 
 def run_again(failed: Sequence[Done]) -> list[Done]:
-    """Run each once more, alone.  The second run stands if it passed or failed; a skip hides no failure."""
+    """Run each once more, alone, to tell an unsteady test from a broken one.  The first failure stands."""
     final, failed_twice = [], 0
     for first in failed:
         assert first.job.again is not None
-        if failed_twice >= MOST_FAILED_TWICE:
-            final.append(first)
-            continue
-        (second,) = run_jobs([replace(first.job, run=first.job.again)])
-        if all(line.outcome == "passed" for line in second.outcomes):
-            tell(f"UNSTEADY {second.outcomes[0].test} passed alone. Its first failure:", failures(first.outcomes))
-            final.append(replace(second, outcomes=[replace(line, unsteady=True) for line in second.outcomes]))
-        else:
-            tell("FAILED alone too:", failures(second.outcomes))
-            final.append(second if failures(second.outcomes) else first)
-            failed_twice += 1
+        if failed_twice < MOST_FAILED_TWICE:
+            (second,) = run_jobs([replace(first.job, run=first.job.again)])
+            if all(line.outcome == "passed" for line in second.outcomes):
+                logs = BUILD.relative_to(ROOT) / "trial" / first.outcomes[0].test
+                print(f"UNSTEADY {first.outcomes[0].test} passed alone. The logs are in {logs} and {logs}-again\n")
+                first = replace(first, outcomes=[replace(line, unsteady=True) for line in first.outcomes])
+            else:
+                tell("FAILED alone too:", failures(second.outcomes))
+                failed_twice += 1
+        final.append(first)
     return final
-
-
-def split(done: Done) -> list[Done]:
-    """In a batch of unit tests, each failed test on real processes becomes a job of its own that can run again."""
-    apart = [] if done.job.again else [line for line in failures(done.outcomes) if line.on_processes]
-    others = replace(done, outcomes=[line for line in done.outcomes if line not in apart])
-    jobs = [replace(done.job, again=second_run(done.job.group, line.test)) for line in apart]
-    return [others, *(Done(job, [line], 0.0, 0.0) for job, line in zip(jobs, apart, strict=True))]
 
 
 def run(jobs: Sequence[Job]) -> list[Done]:
     """Run jobs, and tell what failed as soon as it is known."""
-    final, doubtful = [], []
-    for done in (part for whole in run_jobs(jobs) for part in split(whole)):
-        if failures(done.outcomes) and done.job.again:
-            tell("FAILED beside others, and runs again at the end:", failures(done.outcomes))
-            doubtful.append(done)
-        else:
-            tell("FAILED", failures(done.outcomes))
-            final.append(done)
+    final: list[Done] = []
+    doubtful: list[Done] = []
+    for done in run_jobs(jobs):
+        tell("FAILED", failures(done.outcomes))
+        (doubtful if failures(done.outcomes) and done.job.again else final).append(done)
     return final + run_again(doubtful)
 
 
@@ -149,7 +139,8 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
     lines = {name: [line for done in jobs for line in done.outcomes] for name, jobs in groups.items()}
     if proofs:
         told = lines["planted"]
-        lines["planted"] = judge(chosen_plants(proofs), told)
+        elsewhere = [line for name, found in lines.items() if name != "planted" for line in found]
+        lines["planted"] = judge(chosen_plants(proofs), told, elsewhere)
         tell("FAILED", [line for line in failures(lines["planted"]) if line not in told])
     lines = {name: judge_skips(found) for name, found in lines.items()}
     for name, jobs in groups.items():
@@ -158,10 +149,12 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
     return [line for found in lines.values() for line in found]
 
 
-def write_durations(outcomes: Sequence[Outcome], name: str) -> None:
-    slowest = sorted(outcomes, key=lambda line: line.seconds, reverse=True)[:100]
-    text = "".join(f"{line.seconds:8.2f} s  {line.test}\n" for line in slowest)
-    (BUILD / name).write_text(text, encoding="utf-8")
+def tell_costs(outcomes: Sequence[Outcome], name: str) -> None:
+    """Print the times of the dearest tests, and write those of all to a file of this name."""
+    dearest = sorted(outcomes, key=lambda line: line.cpu, reverse=True)
+    rows = [f"{line.cpu:7.1f} s of CPU time in {line.seconds:5.1f} s  {line.test}\n" for line in dearest]
+    print("".join(rows[: min(DEAREST, sum(line.cpu >= 1 for line in dearest))]), end="")
+    (BUILD / name).write_text("".join(rows), encoding="utf-8")
 
 
 def main() -> int:
@@ -171,19 +164,22 @@ def main() -> int:
     either.add_argument("--rest", action="store_true", help="all that `make test` does not run")
     either.add_argument("--all", action="store_true", help="both, in one queue")
     parser.add_argument("--list", action="store_true", help="print what would run")
-    parser.add_argument("--times", type=int, default=1, help="how often, up to the first failed or unsteady test")
+    parser.add_argument("--times", type=int, default=1, help="how often, up to the first failure")
     options = parser.parse_args()
     os.chdir(ROOT)
     BUILD.mkdir(exist_ok=True)
     began = time.monotonic()
+    if options.words != ["lint"]:
+        import_product()
     outcomes: list[Outcome] = []
     with tempfile.TemporaryDirectory(prefix="dfs-check-") as scratch:
-        groups = all_groups(Path(scratch))
+        chosen: dict[str, list[str]] = {}
+        groups = all_groups(Path(scratch), chosen)
         try:
             if options.words:
-                chosen = named(groups, options.words)
+                chosen |= named(groups, options.words)
             else:
-                chosen = filtered(groups, lambda group, member: options.all or quick(group, member) != options.rest)
+                chosen |= filtered(groups, lambda group, member: options.all or quick(group, member) != options.rest)
         except LookupError as error:
             parser.error(f"{error} is no part of the name of a test, and none of the groups {', '.join(groups)}")
         if options.list:
@@ -192,12 +188,11 @@ def main() -> int:
         jobs = [job for name, group in groups.items() if chosen.get(name) for job in group.jobs(chosen[name])]
         for _ in range(options.times):
             outcomes += count(run(jobs), chosen.get("planted", []))
-            if any(line.outcome == "failed" or line.unsteady for line in outcomes):
+            if failures(outcomes):
                 break
-    write_durations(outcomes, "durations-rest.txt" if options.rest else "durations.txt")
-    for line in outcomes:
-        if line.outcome == "failed" or line.unsteady:
-            print(f"{'unsteady' if line.unsteady else 'failed'} {line.test}")
+    tell_costs(outcomes, "durations-rest.txt" if options.rest else "durations.txt")
+    for line in failures(outcomes):
+        print(f"{'unsteady' if line.unsteady else 'failed'} {line.test}")
     print(f"{time.monotonic() - began:.0f} s\n{tally(outcomes)}", flush=True)
     return 1 if failures(outcomes) or not outcomes else 0
 

@@ -10,7 +10,7 @@ import importlib.util
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -18,13 +18,11 @@ from pathlib import Path
 import extras
 import planted
 from jobs import Job
-from trials import BUILD, ROOT, Outcome, execute, list_tests, run_tests, unwind_at_timeout
+from trials import BUILD, ROOT, Outcome, execute, execute_module, list_tests, run_tests, unwind_at_timeout
 
 BIN = Path(sys.executable).parent
-BATCH = 4  # test modules a process: few enough to share between two cores, enough to spare imports
-HEAVY = ("test", "simulation", "raft")
-"""The packages whose tests take longest."""
-UNITS_TIMEOUT = 400.0  # seconds, one module of a batch
+A_JOB = 12  # simulated tests in one process
+UNITS_TIMEOUT = 600.0  # seconds, one job
 TIMEOUTS = {
     "lint": 300.0, "counts": 600.0, "seeds": 600.0,
     "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 900.0,
@@ -39,18 +37,14 @@ FOCUSED_SEEDS = range(5)
 """Of the short runs that exercise one feature."""
 
 LONGEST = (
-    "test_old_kernel", "test_story", "test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed",
-    "_clients",
+    "ChaosTests.test_run", "test_volumes", "test_old_kernel", "test_programs", "test_story", "test_three_pods",
+    "test_spin_down", "test_frozen_disk", "_clients", "test_guide", "test_guides", "test_fsspec",
 )  # fmt: skip
 """The ends of the names of the tests on real processes that take longest.  They begin first."""
-LEFT_TO_THE_REST = (
-    "test_s3_clients", "test_scripts", "test_drain_kill_trim", "test_grow_shrink_replace",
-    "test_minio", "test_web_applications", "test_six_disks", "functional.test_encryption",
-    "test_serve.MoreTests", "functional.test_history", "test_coding_at_length",
-    "functional.test_mirror", "test_notices", "test_minorities", "functional.test_fsspec",
-    "RestoreTests.test_two_machines", "test_ransomware",
-)  # fmt: skip
-"""Parts of the names of the functional tests that `make test-rest` runs in the place of `make test`."""
+STORIES = ("ReadmeTests.test_readme", "StoryTests.test_short_story")
+"""The ends of the names of the tests on real processes that `make test` runs."""
+SIMULATED = ("dfs.simulation.", "dfs.test.crash.")
+"""The packages of the group `simulated`."""
 
 
 @dataclass(frozen=True)
@@ -65,11 +59,13 @@ class Group:
     jobs: Callable[[Sequence[str]], list[Job]]
 
 
-def command(name: str, timeout: float, *arguments: str) -> list[Outcome]:
+def command(
+    name: str, timeout: float, words: list[str], run: Callable[[list[str], Path, float], int | None]
+) -> list[Outcome]:
     """One program as one counted check."""
     log = BUILD / "checks" / f"{name}.txt"
     began = time.monotonic()
-    status = execute(list(arguments), log, timeout)
+    status = run(words, log, timeout)
     detail = "" if status == 0 else log.read_text(encoding="utf-8", errors="replace")[-6000:]
     if status is None:
         detail += f"\nit gave no answer within {timeout:.0f} s"
@@ -82,7 +78,9 @@ def checks(group: str, table: dict[str, Callable[[], list[Outcome]]]) -> Group:
 
 
 def commands(group: str, lines: dict[str, list[str]]) -> dict[str, Callable[[], list[Outcome]]]:
-    return {name: partial(command, name, TIMEOUTS[group], *words) for name, words in lines.items()}
+    """The lines of the lint are programs.  Those of other groups begin with a module of ours, and run in forks."""
+    run = execute if group == "lint" else execute_module
+    return {name: partial(command, name, TIMEOUTS[group], words, run) for name, words in lines.items()}
 
 
 def planted_bugs_apply() -> list[Outcome]:
@@ -105,7 +103,7 @@ def seeds() -> Group:
     """Each is named as the command that repeats it."""
     runs = [f"sim --seed {seed}" for seed in SEEDS]
     runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FOCUSED_SEEDS]
-    lines = {f"dfs {run}": [sys.executable, "-m", "dfs.cli.main", *run.split()] for run in runs}
+    lines = {f"dfs {run}": ["dfs.cli.main", *run.split()] for run in runs}
     return checks("seeds", commands("seeds", lines))
 
 
@@ -115,26 +113,21 @@ def modules(pattern: str, without: str = "") -> list[str]:
     return [".".join(path.with_suffix("").parts) for path in paths if without not in path.parts]
 
 
-def unit_modules() -> list[str]:
-    return [name for name in modules("dfs/**/test/**/test_*.py", "functional") if name != DOCUMENTS]
+def unit_modules(simulated: bool) -> list[str]:
+    names = modules("dfs/**/test/**/test_*.py", "functional")
+    return [name for name in names if name != DOCUMENTS and name.startswith(SIMULATED) == simulated]
 
 
-def unit_jobs(names: Sequence[str], group: str = "units") -> list[Job]:
-    """By package, in batches, the heaviest first so that both cores end together."""
-    rooms: dict[str, list[str]] = {}
-    for name in names:
-        rooms.setdefault(name.split(".")[1], []).append(name)
-    batches = []
-    for room, members in rooms.items():
-        for start in range(0, len(members), BATCH):
-            part = members[start : start + BATCH]
-            paths = [ROOT / f"{name.replace('.', '/')}.py" for name in part]
-            weight = (room in HEAVY, sum(path.stat().st_size for path in paths if path.exists()))
-            batches.append((weight, f"{group}-{room}-{start // BATCH}", part))
-    return [
-        Job(group, partial(run_tests, label, part, len(part) * UNITS_TIMEOUT))
-        for _, label, part in sorted(batches, reverse=True)
-    ]
+def module_jobs(group: str, names: Sequence[str]) -> list[Job]:
+    """A job for each module."""
+    return [Job(group, partial(run_tests, name, [name], UNITS_TIMEOUT)) for name in names]
+
+
+def simulated_jobs(names: Sequence[str]) -> list[Job]:
+    """Jobs of a few tests each, since some modules take minutes."""
+    tests = list_tests(names)
+    parts = [tests[start : start + A_JOB] for start in range(0, len(tests), A_JOB)]
+    return [Job("simulated", partial(run_tests, part[0], part, UNITS_TIMEOUT)) for part in parts]
 
 
 def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcome]:
@@ -143,27 +136,21 @@ def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcom
     return run_tests(name + suffix, [name], timeout, prepare=unwind_at_timeout)
 
 
-def second_run(group: str, name: str) -> Callable[[], list[Outcome]]:
-    return partial(run_on_processes, name, TIMEOUTS.get(group, UNITS_TIMEOUT), "-again")
-
-
-def process_jobs(group: str, lane: str, names: Sequence[str]) -> list[Job]:
+def process_jobs(group: str, names: Sequence[str]) -> list[Job]:
     """A job for each test, since each has a cluster of its own."""
-    return [
-        Job(group, partial(run_on_processes, name, TIMEOUTS[group]), lane, again=second_run(group, name))
-        for name in sorted(names, key=lambda name: not name.endswith(LONGEST))
-    ]
+    runs = [partial(run_on_processes, name, TIMEOUTS[group]) for name in names]
+    return [Job(group, run, "waiting", partial(run, "-again"), run.args[0].endswith(LONGEST)) for run in runs]
 
 
-def on_processes(group: str, lane: str, pattern: str, without: str = "") -> Group:
-    return Group(lambda: list_tests(modules(pattern, without)), partial(process_jobs, group, lane))
+def on_processes(group: str, pattern: str, without: str = "") -> Group:
+    return Group(lambda: list_tests(modules(pattern, without)), partial(process_jobs, group))
 
 
 def browser() -> Group:
     """Its modules cannot be imported without Playwright."""
     pattern = "dfs/**/test/**/browser_*.py"
     if importlib.util.find_spec("playwright"):
-        return on_processes("browser", "waiting", pattern)
+        return on_processes("browser", pattern)
     skips = {name: [Outcome(name, "skipped", 0.0, "playwright is not installed")] for name in modules(pattern)}
     return checks("browser", {name: skip.copy for name, skip in skips.items()})
 
@@ -172,26 +159,29 @@ def chosen_plants(names: Iterable[str]) -> list[planted.Plant]:
     return [plant for plant in planted.read_plants() if plant.proof in names]
 
 
-def all_groups(scratch: Path) -> dict[str, Group]:
+def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, Group]:
     """By name, in the order in which their jobs begin.
 
     :param scratch: an empty folder that stays until the jobs have run.
+    :param chosen: will have the members that run, by group, when the jobs are made.
     """
 
     def planted_jobs(names: Sequence[str]) -> list[Job]:
         plants, healthy = chosen_plants(names), planted.healthy_tree(scratch)
-        return [*planted.without_bugs(plants, healthy), *planted.proofs(plants, healthy)]
+        anyway = [name for members in chosen.values() for name in members]
+        unproven = [plant for plant in plants if not any(planted.covers(name, plant.red) for name in anyway)]
+        return [*planted.without_bugs(unproven, healthy), *planted.proofs(plants, healthy)]
 
-    counts = {"bench.counts": [sys.executable, "-m", "bench.counts", "--check"]}
     return {
         "lint": lint(),
-        "documents": Group(lambda: [DOCUMENTS], partial(unit_jobs, group="documents")),
-        "units": Group(unit_modules, unit_jobs),
-        "mount": on_processes("mount", "waiting", "bench/mount/**/test_*.py"),
-        "functional": on_processes("functional", "waiting", "dfs/**/test/**/functional/**/test_*.py"),
+        "documents": Group(lambda: [DOCUMENTS], partial(module_jobs, "documents")),
+        "units": Group(partial(unit_modules, False), partial(module_jobs, "units")),
+        "lab": on_processes("lab", "bench/**/test_*.py", "mount"),
+        "mount": on_processes("mount", "bench/mount/**/test_*.py"),
         "browser": browser(),
-        "lab": on_processes("lab", "lab", "bench/**/test_*.py", "mount"),
-        "counts": checks("counts", commands("counts", counts)),
+        "functional": on_processes("functional", "dfs/**/test/**/functional/**/test_*.py"),
+        "counts": checks("counts", commands("counts", {"bench.counts": ["bench.counts", "--check"]})),
+        "simulated": Group(partial(unit_modules, True), simulated_jobs),
         "planted": Group(lambda: [plant.proof for plant in planted.read_plants()], planted_jobs),
         "seeds": seeds(),
     }
@@ -199,6 +189,4 @@ def all_groups(scratch: Path) -> dict[str, Group]:
 
 def quick(group: str, member: str) -> bool:
     """Whether `make test` runs it."""
-    if group == "functional":
-        return not any(part in member for part in LEFT_TO_THE_REST)
-    return group in ("lint", "documents", "units")
+    return group in ("lint", "documents", "units") or (group == "functional" and member.endswith(STORIES))

@@ -25,6 +25,8 @@ class Imported:
         self._users: dict[str, set[str]] = defaultdict(set)
         self._import = builtins.__import__
         sys.path[0] = str(tree)
+        for name in [name for name in sys.modules if name.partition(".")[0] == "dfs"]:  # they are of another tree
+            del sys.modules[name]
         builtins.__import__ = self._record  # type: ignore[assignment]
         for name in names:
             with contextlib.suppress(ImportError):  # the test itself will tell

@@ -1,8 +1,7 @@
 """Run jobs beside one another, each in a fork of this process, and say what each found as soon as it ends.
 
-There are lanes, since a test on real processes mostly waits where all else computes, and a test of the laboratory
-waits for the default time-outs.  In each lane jobs begin in the order in which they are given: the longest should be
-foremost.
+There are two lanes, since a test on real processes mostly waits where all else computes.  In each lane jobs begin in
+the order in which they are given.
 """
 
 from __future__ import annotations
@@ -12,15 +11,15 @@ import pickle
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import IO
 
 from trials import Outcome, start
 
-LANES = {"computing": 2, "waiting": 2, "lab": 2}
+LANES = {"computing": 2, "waiting": 4}
 """How many jobs of each lane run at once."""
-BESIDE = 3
+BESIDE = 6
 """The niceness of what computes: tests that measure time go first, and other work of the machine does not stop it."""
 
 
@@ -29,12 +28,14 @@ class Job:
     """Something that finds outcomes.
 
     :ivar again: runs it a second time, with logs of its own; None where load cannot change the outcome.
+    :ivar is_long: it begins before the others of its lane, so that it does not end last.
     """
 
     group: str
     run: Callable[[], list[Outcome]]
     lane: str = "computing"
     again: Callable[[], list[Outcome]] | None = None
+    is_long: bool = False
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,8 @@ def find(job: Job, found: IO[bytes]) -> None:
 
 def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
     """Run them all."""
-    waiting = {lane: [job for job in jobs if job.lane == lane] for lane in LANES}
+    ordered = sorted(jobs, key=lambda job: not job.is_long)
+    waiting = {lane: [job for job in ordered if job.lane == lane] for lane in LANES}
     running: dict[int, tuple[Job, IO[bytes], float]] = {}
     free = dict(LANES)
     while running or any(waiting.values()):
@@ -74,4 +76,7 @@ def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
             outcomes = [Outcome(f"a job of {job.group}", "failed", 0.0, f"it died with status {status}; see above")]
             if status == 0:
                 outcomes = pickle.load(found)  # noqa: S301 - what our own fork wrote
-        yield Done(job, outcomes, time.monotonic() - began, used.ru_utime + used.ru_stime)
+        cpu = used.ru_utime + used.ru_stime
+        if len(outcomes) == 1:  # the test itself has not seen what its daemons used
+            outcomes = [replace(outcomes[0], cpu=cpu)]
+        yield Done(job, outcomes, time.monotonic() - began, cpu)

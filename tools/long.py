@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from groups import run_on_processes
+from groups import FOCUS, run_on_processes
 from trials import BUILD, ROOT, execute, list_tests
 
 TIMEOUT = 6 * 3600.0  # seconds, one command
@@ -96,13 +96,13 @@ def traces(options: argparse.Namespace) -> Count:
 
 
 def features(options: argparse.Namespace) -> Count:
-    """Short runs that exercise history, erasure coding, the short ways or the claims of Health."""
-    failed, names = 0, ("history", "coding", "short-ways", "health")
-    for focus in names:
+    """Short runs that each exercise one feature."""
+    failed = 0
+    for focus in FOCUS:
         seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
         status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
         failed += len(document(text).get("violations", [])) or int(status != 0)
-    return max(len(names) * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of {', '.join(names)}"
+    return max(len(FOCUS) * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of {', '.join(FOCUS)}"
 
 
 def disks(options: argparse.Namespace) -> Count:

@@ -174,11 +174,15 @@ def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
     ]
 
 
-def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome]) -> list[Outcome]:
+def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome] = ()) -> list[Outcome]:
     """The outcomes of the proofs, and whatever else did not pass.
 
-    A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there."""
-    healthy = {plant.proof: {line.outcome for line in outcomes if covers(plant.red, line.test)} for plant in plants}
+    A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there.
+
+    :param elsewhere: the outcomes of other tests of this run, in the tree as it is.
+    """
+    known = [*outcomes, *elsewhere]
+    healthy = {plant.proof: {line.outcome for line in known if covers(plant.red, line.test)} for plant in plants}
     reds = {plant.proof: plant.red for plant in plants}
     judged = []
     for line in outcomes:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import os
 import sys
 import time
 from collections.abc import Iterator
@@ -21,8 +22,13 @@ from twisted.trial.unittest import TestCase
 WORST = ("passed", "skipped", "failed")
 
 
+def cpu_time() -> float:
+    """Seconds that this process and its ended children have computed."""
+    return sum(os.times()[:4])
+
+
 class LineReporter(Reporter):
-    """One line a test: its id, outcome, seconds, and the reason of a skip or the text of a failure.
+    """One line a test: its id, outcome, seconds, CPU seconds, and the reason of a skip or the text of a failure.
 
     A test may report more than once (a failure, then a dirty reactor): the worst stands.  An expected failure
     counts as a skip, and an unexpected success as a failure.  Errors outside of any test, such as a module that
@@ -38,14 +44,13 @@ class LineReporter(Reporter):
         super().__init__(*args, **kwargs)
         self._running: str | None = None
         self._outcome, self._detail, self._began = "passed", "", 0.0
-        self._on_processes = False
+        self._cpu_before = 0.0
 
     def startTest(self, method: Any) -> None:
         super().startTest(method)
         self._running, self._outcome, self._detail = method.id(), "passed", ""
         case = getattr(method, "_originalTest", method)  # trial wraps a SynchronousTestCase
-        self._on_processes = getattr(case, "on_processes", False)
-        self._began = time.perf_counter()
+        self._began, self._cpu_before = time.perf_counter(), cpu_time()
         if name := never_run(case):
             self._reported(method, "failed", f"{name} is a coroutine or generator, which this class does not run")
 
@@ -55,18 +60,19 @@ class LineReporter(Reporter):
             self._reported(method, "failed", LineReporter.overdue)
             LineReporter.overdue = ""
         if self._running is not None:
-            self._record(self._running, self._outcome, time.perf_counter() - self._began, self._detail)
-        self._running, self._on_processes = None, False
+            seconds, cpu = time.perf_counter() - self._began, cpu_time() - self._cpu_before
+            self._record(self._running, self._outcome, self._detail, seconds, cpu)
+        self._running = None
 
     def _reported(self, test: Any, outcome: str, detail: str) -> None:
         if self._running is None:
-            self._record(test.id(), outcome, 0.0, detail)
+            self._record(test.id(), outcome, detail)
         elif WORST.index(outcome) > WORST.index(self._outcome):
             self._outcome, self._detail = outcome, detail
 
-    def _record(self, test: str, outcome: str, seconds: float, detail: str) -> None:
-        line = {"test": test, "outcome": outcome, "seconds": round(seconds, 4), "detail": detail}
-        self.out.write(json.dumps(line | {"on_processes": self._on_processes}) + "\n")
+    def _record(self, test: str, outcome: str, detail: str, seconds: float = 0.0, cpu: float = 0.0) -> None:
+        line = {"test": test, "outcome": outcome, "seconds": round(seconds, 4), "detail": detail, "cpu": round(cpu, 2)}
+        self.out.write(json.dumps(line) + "\n")
         self.out.flush()
 
     def addError(self, test: Any, error: Any) -> None:

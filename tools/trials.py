@@ -1,7 +1,7 @@
 """Run tests in forks of this process, commands in processes of their own, and read back what they wrote.
 
-Half a second of each run of a few tests went into importing what all of them need.  A fork has it already; what the
-project itself consists of it imports from the tree that it is to try.
+Imports take longer than most modules of tests.  So this process imports the libraries and the product once, and each
+fork has them already.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ UNWIND_TIMEOUT = 120.0  # seconds for the cleanups of a test that ran out of tim
 PR_SET_CHILD_SUBREAPER = 36
 
 SHARED = (
-    "Crypto.Protocol.KDF", "attrs", "automat", "construct", "crc32c", "hypothesis.strategies",
+    "attrs", "automat", "construct", "hypothesis.strategies", "twisted.scripts.twistd",
     "twisted.application.service", "twisted.internet.endpoints", "twisted.internet.epollreactor",
     "twisted.internet.testing", "twisted.python.usage", "twisted.trial.unittest",
 )  # fmt: skip
@@ -40,19 +40,35 @@ for name in SHARED:
     importlib.import_module(name)
 
 
+def import_product() -> None:
+    """Import every module of dfs/ but the tests.  The collector never looks at them again, which a simulation would
+    otherwise pay for twice."""
+    sys.path.insert(0, str(ROOT))
+    sys.dont_write_bytecode = False
+    for path in sorted(path.relative_to(ROOT).with_suffix("") for path in ROOT.glob("dfs/**/*.py")):
+        if not {"test", "__main__"} & set(path.parts):
+            with contextlib.suppress(Exception):  # its tests import it again, and show the error
+                importlib.import_module(".".join(path.parts).removesuffix(".__init__"))
+    with contextlib.suppress(Exception):  # as above
+        importlib.import_module("dfs.test.harness.fork").warm_up()
+    del sys.path[0]
+    gc.collect()
+    gc.freeze()
+
+
 @dataclass(frozen=True)
 class Outcome:
     """One counted line: a test, or a check of the lint.
 
-    :ivar on_processes: the test says by an attribute of this name that it runs real servers.
-    :ivar unsteady: it passed alone, after it had failed beside others.
+    :ivar cpu: its seconds of CPU time, with all that it started.
+    :ivar unsteady: it failed beside others, and then passed alone.
     """
 
     test: str
     outcome: str  # passed, failed or skipped
     seconds: float
     detail: str
-    on_processes: bool = False
+    cpu: float = 0.0
     unsteady: bool = False
 
 
@@ -207,18 +223,27 @@ def kill_descendants(pid: int) -> None:
             os.kill(child, signal.SIGKILL)
 
 
-def execute_tests(
-    names: list[str], folder: Path, log: Path, timeout: float, cwd: Path, prepare: Callable[[], None]
-) -> int | None:
-    """As :func:`execute`, for tests, in a fork."""
+def execute_in_fork(work: Callable[[], None], log: Path, timeout: float, cwd: Path = ROOT) -> int | None:
+    """As :func:`execute`, for a function."""
+
+    def settled() -> None:
+        settle(log, timeout, cwd)
+        work()
+
+    log.parent.mkdir(parents=True, exist_ok=True)
+    status = wait_as_parent_of_all(settled)
+    return None if status == -signal.SIGALRM else status
+
+
+def execute_module(words: Sequence[str], log: Path, timeout: float) -> int | None:
+    """As :func:`execute`, for ``python -m``.  The first word names a module that has a function ``main``."""
 
     def work() -> None:
-        settle(log, timeout, cwd)
-        prepare()
-        run_trial.run(folder / "tests.jsonl", folder / "temp", names)
+        sys.argv = list(words)
+        code = importlib.import_module(words[0]).main()
+        assert not code, f"it ended with {code}"
 
-    status = wait_as_parent_of_all(work)
-    return None if status == -signal.SIGALRM else status
+    return execute_in_fork(work, log, timeout)
 
 
 def run_tests(
@@ -226,13 +251,19 @@ def run_tests(
 ) -> list[Outcome]:
     """Run tests in one process, in the tree at ``cwd``; a run that dies or hangs is one more failed line.
 
-    :param prepare: called in the fork before anything is imported there.
+    :param prepare: called in the fork before the tests are imported.
     """
+
+    def work() -> None:
+        os.environ["KEEP_LOGS_IN"] = str(folder / "servers")  # for dfs.test.harness
+        prepare()
+        run_trial.run(out, folder / "temp", names)
+
     folder = BUILD / "trial" / label
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     out, log = folder / "tests.jsonl", folder / "output.txt"
-    status = execute_tests(names, folder, log, timeout, cwd, prepare)
+    status = execute_in_fork(work, log, timeout, cwd)
     lines = [json.loads(line) for line in out.read_text(encoding="utf-8").splitlines()] if out.exists() else []
     outcomes = [Outcome(**line) for line in lines if "test" in line]
     if not lines or "done" not in lines[-1]:
