@@ -86,7 +86,7 @@ lab: setup
 	@$(RUN) tools/check.py lab
 
 planted: setup
-	@$(RUN) tools/planted.py
+	@$(RUN) tools/check.py planted
 
 soak: setup
 	@$(RUN) -m dfs.cli.main sim --seed $(SEED) --hours $(HOURS) --jobs $(JOBS) --shrink $(if $(CALM),--calm)

@@ -1,6 +1,6 @@
 """Everything that must hold, counted: `make test` and `make test-rest`.
 
-    python tools/check.py [--rest | --all] [--list] [--times N] [--] [WORD ...]
+    python tools/check.py [--rest] [--list] [--times N] [--] [WORD ...]
 
 A word is a group of tools/groups.py, or a part of the names of tests; with words, only these run.  Words that spell
 a whole name, such as `dfs sim --seed 5`, choose only that.  Each check and each test counts as one, and the last line
@@ -160,9 +160,7 @@ def tell_costs(outcomes: Sequence[Outcome], name: str) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description="Run the checks and tests of `make test`, or others.")
     parser.add_argument("words", nargs="*", metavar="WORD", help="a group, or a part of the names of tests")
-    either = parser.add_mutually_exclusive_group()
-    either.add_argument("--rest", action="store_true", help="all that `make test` does not run")
-    either.add_argument("--all", action="store_true", help="both, in one queue")
+    parser.add_argument("--rest", action="store_true", help="all that `make test` does not run")
     parser.add_argument("--list", action="store_true", help="print what would run")
     parser.add_argument("--times", type=int, default=1, help="how often, up to the first failure")
     options = parser.parse_args()
@@ -179,7 +177,7 @@ def main() -> int:
             if options.words:
                 chosen |= named(groups, options.words)
             else:
-                chosen |= filtered(groups, lambda group, member: options.all or quick(group, member) != options.rest)
+                chosen |= filtered(groups, lambda group, member: quick(group, member) != options.rest)
         except LookupError as error:
             parser.error(f"{error} is no part of the name of a test, and none of the groups {', '.join(groups)}")
         if options.list:

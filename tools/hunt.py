@@ -3,7 +3,7 @@
     python tools/hunt.py [--family core] [--only NAME] [--seeds 2000]
     python tools/hunt.py --family system [--only NAME[,NAME...]] [--seeds 60] [--resume]
 
-`tools/planted.py` proves that the test named by a patch goes red.  This tells more: every layer that tries the core, or
+`make planted` proves that the test named by a patch goes red.  This tells more: every layer that tries the core, or
 the whole cluster, is let loose on the patched copy, whether or not it is the one named (of the system: up to the first
 that finds it), and the test that is named where all of them miss it.  It prints what the tables of doc/testing.md are
 made of; the exit code is 1 where a bug is found by none.  Rows are kept in .build/hunt/ as they are found, so that a
@@ -124,7 +124,7 @@ def hunt(plant: Plant, scratch: Path, seeds: int, layers: Layers, every: bool) -
     """One bug under each layer, or up to the first that finds it, and under its own test where none does: what each
     says."""
     tree = scratch / plant.name
-    copy_tree(tree, head=False)
+    copy_tree(tree)
     subprocess.run(["patch", "-p1", "--silent", "--input", str(plant.path)], cwd=tree, check=True)
     found: list[str] = []
     for search in layers.values():

@@ -1,17 +1,14 @@
 """Prove that the tests see: plant each bug of planted/ in a copy of the tree, and see its test go red.
 
-    python tools/planted.py [--only NAME] [--head]
-
 Patches lie in planted/ROOM/, by the package of dfs/ that they break.  Each opens with `# guard:` (what it breaks) and
 `# red:` (the dotted name of the test that must fail).  That test must pass in the tree as it is, and must itself run
 and fail in the patched copy: an import that fails, a hang, a test that is not found or a patch that no longer applies
 proves nothing and fails here.
-The copy holds the working tree's files as git sees them; with --head, those of the last commit.
+The copy holds the working tree's files as git sees them.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import re
 import shutil
@@ -26,11 +23,10 @@ from itertools import takewhile
 from pathlib import Path
 
 from imported import Imported
-from jobs import Job, run_jobs
+from jobs import Job
 from trials import BUILD, ROOT, Outcome, execute, run_tests
 
 TIMEOUT = 240.0  # seconds, one test, also beside others
-VERDICTS = {"passed": "seen", "failed": "NOT SEEN", "skipped": "skipped"}
 A_JOB = 12
 """So many bugs are proven by one job."""
 
@@ -78,13 +74,9 @@ def read_plants(only: str | None = None) -> list[Plant]:
     return [read_plant(path) for path in paths if only in (None, path.stem)]
 
 
-def copy_tree(target: Path, head: bool) -> None:
+def copy_tree(target: Path) -> None:
     """The tree without what git ignores, and without its history."""
     target.mkdir()
-    if head:
-        archive = subprocess.run(["git", "archive", "HEAD"], cwd=ROOT, capture_output=True, check=True)
-        subprocess.run(["tar", "-x", "-C", str(target)], input=archive.stdout, check=True)
-        return
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--deduplicate"]
     listing = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout.decode()
     for name in filter(None, listing.split("\0")):
@@ -93,10 +85,10 @@ def copy_tree(target: Path, head: bool) -> None:
             shutil.copyfile(ROOT / name, target / name)
 
 
-def healthy_tree(scratch: Path, head: bool = False) -> Path:
+def healthy_tree(scratch: Path) -> Path:
     """A copy of the tree as it is, with byte code for all of it: hundreds of runs import the same modules."""
     tree = scratch / "as-it-is"
-    copy_tree(tree, head)
+    copy_tree(tree)
     command = [sys.executable, "-m", "compileall", "-q", "-j", "2", "dfs", "twisted"]
     subprocess.run(command, cwd=tree, capture_output=True, check=False)  # a file that does not compile fails its test
     return tree
@@ -174,7 +166,7 @@ def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
     ]
 
 
-def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome] = ()) -> list[Outcome]:
+def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome]) -> list[Outcome]:
     """The outcomes of the proofs, and whatever else did not pass.
 
     A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there.
@@ -194,28 +186,3 @@ def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Seque
             detail = f"{reds[line.test]} has not {line.outcome}, or does not exist, in the tree as it is"
             judged.append(Outcome(line.test, "failed", line.seconds, detail))
     return judged
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description="Prove each planted bug.")
-    parser.add_argument("--only", help="the name of one patch, without .patch")
-    parser.add_argument("--head", action="store_true", help="use the last commit instead of the working tree")
-    options = parser.parse_args()
-    plants = read_plants(options.only)
-    outcomes: list[Outcome] = []
-    with tempfile.TemporaryDirectory(prefix="planted-") as folder:
-        healthy = healthy_tree(Path(folder), options.head)
-        for done in run_jobs([*without_bugs(plants, healthy), *proofs(plants, healthy)]):
-            outcomes += done.outcomes
-    judged = judge(plants, outcomes)
-    outcomes = [line for line in judged if line.test.startswith("planted ") or line.outcome == "failed"]
-    width = max((len(line.test) for line in outcomes), default=0)
-    for line in sorted(outcomes, key=lambda line: line.test):
-        print(f"{line.test:{width}}  {VERDICTS[line.outcome]:8}  {line.detail}")
-    passed, failed, skipped = (sum(line.outcome == outcome for line in outcomes) for outcome in VERDICTS)
-    print(f"{passed} passed, {failed} failed, {skipped} skipped")
-    return 1 if failed or not outcomes else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

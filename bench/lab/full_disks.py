@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -367,41 +368,11 @@ class FullDisksCase(ServeCase):
 
 
 class AllCombinations(FullDisksCase):
+    """It has a test for each number of disks and each store."""
+
     def both(self, count: int, store: str) -> None:
         self.story(count, store, self.ways(count))
 
-    def test_1_semidbm(self) -> None:
-        self.both(1, "semidbm")
 
-    def test_1_sqlite(self) -> None:
-        self.both(1, "sqlite")
-
-    def test_1_berkeleydb(self) -> None:
-        self.both(1, "berkeleydb")
-
-    def test_2_semidbm(self) -> None:
-        self.both(2, "semidbm")
-
-    def test_2_sqlite(self) -> None:
-        self.both(2, "sqlite")
-
-    def test_2_berkeleydb(self) -> None:
-        self.both(2, "berkeleydb")
-
-    def test_4_semidbm(self) -> None:
-        self.both(4, "semidbm")
-
-    def test_4_sqlite(self) -> None:
-        self.both(4, "sqlite")
-
-    def test_4_berkeleydb(self) -> None:
-        self.both(4, "berkeleydb")
-
-    def test_6_semidbm(self) -> None:
-        self.both(6, "semidbm")
-
-    def test_6_sqlite(self) -> None:
-        self.both(6, "sqlite")
-
-    def test_6_berkeleydb(self) -> None:
-        self.both(6, "berkeleydb")
+for _count, _store in product((1, 2, 4, 6), ("semidbm", "sqlite", "berkeleydb")):
+    setattr(AllCombinations, f"test_{_count}_{_store}", lambda self, case=(_count, _store): self.both(*case))

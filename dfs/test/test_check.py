@@ -255,7 +255,7 @@ class RunnerTests(TreeCase):
         self.write("tools/planted.py", (ROOT / "tools/planted.py").read_text().replace("A_JOB = 12", "A_JOB = 1"))
         body = "ANSWER or os.kill(os.getppid(), signal.SIGKILL); assert ANSWER == 42"
         self.module("dfs/room/test/test_answer.py", "from dfs.answer import ANSWER", it=body)
-        out = self.ends(self.python("tools/planted.py"), 1, "1 passed, 1 failed, 0 skipped")
+        out = self.ends(self.check("planted"), 1, "1 passed, 1 failed, 0 skipped")
         self.assertIn("a job of planted", out)
 
     def test_planted(self) -> None:

@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from dfs.chunkserver.files.reader import Digest, WantedRange, covering
+from dfs.chunkserver.files.reader import WantedRange, covering
 from dfs.chunkserver.store.handles import ReadHandle
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.put_batch import refusal_of
@@ -22,7 +22,7 @@ from dfs.chunkserver.transfer.send import Sender
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import BadRequest, Busy, DFSError, InternalError
-from dfs.protocol.interfaces import Block, IOutgoingStream
+from dfs.protocol.interfaces import IOutgoingStream
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkHead, ChunksHead, FoundChunk, GetChunk, GetChunks
 from dfs.protocol.values import ChunkRef
@@ -38,21 +38,6 @@ MOST_A_HOST = 128
 SERVERS = "chunk servers"
 """Stands for the address of all of them.  Their reads are for coding and repair, which must not yield to themselves.
 They come from the disk and not from the system's cache, because a proof must see what is stored."""
-
-
-class BatchContent:
-    """Bytes that were read and checked already, for a Sender."""
-
-    def __init__(self, content: bytes | bytearray | memoryview) -> None:
-        self.length = len(content)
-        self._content = memoryview(content)
-
-    async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]:
-        """A range of the batch's bytes, as blocks."""
-        return cut_blocks(self._content[offset : offset + length], offset)
-
-    def close(self) -> None:
-        """Do nothing: the bytes are in memory."""
 
 
 @contextmanager
