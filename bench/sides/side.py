@@ -15,7 +15,8 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
-from dfs.gateway.s3.auth.signature import REGION, moment_of, presign
+from dfs.gateway.s3.auth.signature import REGION, moment_of
+from dfs.gateway.test.links import presign
 from dfs.test.harness import DFS, Process, ServeCluster, require, wait
 from dfs.test.harness.processes import TIMEOUT, kill_all
 

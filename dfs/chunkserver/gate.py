@@ -17,8 +17,6 @@ from dfs.protocol.security.keys import KeyRing, Receipt, Spread, same_mac
 from dfs.protocol.short_circuit import Question, proof_of
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
-"""What a leader of a release without users would say."""
-
 
 class Gate:
     """The checks raise Forbidden, or Busy while metadata has not told enough.

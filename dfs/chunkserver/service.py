@@ -1,4 +1,4 @@
-"""The requests that a chunk server answers: puts, gets, verifies, and those of a rebuild."""
+"""The requests that a chunk server answers: puts, gets, and those of a rebuild."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from dfs.chunkserver.gate import Gate
@@ -31,8 +31,6 @@ from dfs.protocol.messages import (
     PutLabelled,
     PutShard,
     PutShards,
-    Verified,
-    VerifyChunk,
 )
 from dfs.protocol.redundancy import piece_length, position_of
 from dfs.protocol.security.keys import Spread
@@ -41,9 +39,6 @@ from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, FileId, Grant, 
 
 MOST_PUTS = 64
 """Chunks coming in at once; see :mod:`dfs.chunkserver.transfer.put` for the memory of one."""
-
-MOST_VERIFIES = 2
-"""Whole replicas re-read at once on request."""
 
 
 @implementer(IService)
@@ -56,7 +51,6 @@ class ChunkService:
         self._hanging: list[Put] = []
         self.rebuilding: RebuildRequests | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
-        self._verifies = 0
         self._draining = False
         self._drained: list[Deferred[None]] = []
 
@@ -107,26 +101,14 @@ class ChunkService:
         self._gate.clients.pop(connection, None)
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        """Answer VerifyChunk, GetChunkMetrics, and what a rebuild asks."""
+        """Answer GetChunkMetrics, and what a rebuild asks."""
         self._gate.check_connection(connection)
         if isinstance(request, GetChunkMetrics):
             metrics = self.counters.metrics(self._gets.traffic.received, self._gets.traffic.sent)
             return succeed(evolve(metrics, in_flight=self.streams))
         if isinstance(request, ListReplicas | AdoptCluster) and self.rebuilding is not None:
             return shielded(self.rebuilding.answer(request))
-        return shielded(self._verify(request))
-
-    async def _verify(self, request: object) -> object:
-        if not isinstance(request, VerifyChunk):
-            raise UnknownRequest(f"a chunk server does not answer {type(request).__name__}")
-        if self._verifies >= MOST_VERIFIES:
-            raise Busy(f"{self._services.node} is already verifying {MOST_VERIFIES} replicas")
-        self._verifies += 1
-        try:
-            footer = await self._services.store.verify(ChunkRef(request.file_id, request.index, request.generation))
-        finally:
-            self._verifies -= 1
-        return Verified(footer.length, footer.sha256)
+        return fail(UnknownRequest(f"a chunk server does not answer {type(request).__name__}"))
 
     def put_opened(
         self, connection: IConnection, request: object, stream: IIncomingStream

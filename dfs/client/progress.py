@@ -40,7 +40,6 @@ class Meter:
         self.total = total
         self.done = 0
         self.short_circuit = 0
-        self.last_progress = seconds()
 
     def skip(self, count: int) -> None:
         """Count bytes as done that needed no transfer."""
@@ -52,8 +51,6 @@ class Meter:
         now = self._seconds()
         self.done += count
         self._moved += count
-        if count > 0:
-            self.last_progress = now
         if now - self._marks[-1][0] >= 0.1:
             self._marks.append((now, self._moved))
             while now - self._marks[0][0] > WINDOW and len(self._marks) > 2:

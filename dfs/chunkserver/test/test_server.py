@@ -78,13 +78,6 @@ class GetTests(SynchronousTestCase):
         self.assertEqual([(one.node, one.kind, one.offset) for one in reports], [(1, m.DamageKind.CORRUPT, 4 * BLOCK)])
         self.flushLoggedErrors()
 
-    def test_verify(self) -> None:
-        """VerifyChunk re-reads the replica and answers with its hash."""
-        self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)
-        connection = self.cluster.dial(1, Purpose.CONTROL, trusted=True)
-        answer = self.cluster.world.run_until(connection.call(m.VerifyChunk(1, 0, 1), 5.0))  # type: ignore[arg-type]
-        self.assertEqual(answer, m.Verified(len(CONTENT), sha256_of(CONTENT)))
-
     def test_stranger_bytes(self) -> None:
         """A peer that talks nonsense loses its connection; others are served (S43)."""
         self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)

@@ -186,8 +186,7 @@ async def start_all(
         elif changed:
             given = " ".join(f"{name}={shlex.quote(value)}" for name, value in changed.items())
             print(f"dfs: {given} changes nothing while servers run: first `dfs cluster down`", file=sys.stderr)
-        if len(missing) == len(layout.nodes) or layout.login() is not None:  # servers that run may know no users
-            save_logins(layout)
+        save_logins(layout)
         failures: dict[str, CommandFailed] = await runtime.threads.run(try_nodes, layout, missing)
         check_majority(layout, failures)
         await let_in_the_rest(layout, runtime, failures)

@@ -194,7 +194,7 @@ class Monitor:
         async def one(address: str) -> Notifications | None:
             try:
                 return await ask(runtime, address, PollWithoutLeader(poll), Notifications, caller)
-            except DFSError:  # it is down, or too old
+            except DFSError:  # it is down
                 return None
 
         return [each for each in await gather(runtime.reactor, map(one, sorted(caller.addresses))) if each is not None]

@@ -30,7 +30,7 @@ def parse_id(text: str) -> int:
 def id_in(bucket: Bucket | None, text: str | None) -> int | None:
     """The version that a request names, or None for the present object.
 
-    Without versioning "null" is the present object, which servers that know no versions can find too."""
+    Without versioning "null" is the present object."""
     is_present = not text or (text == "null" and not (bucket and bucket.settings.versioning))
     return None if is_present else parse_id(text or "")
 

@@ -6,9 +6,10 @@ from functools import reduce
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.http import Request, parse_query
-from dfs.gateway.s3.auth.signature import ChunkVerifier, Signature, presign, read_signature, verify
+from dfs.gateway.s3.auth.signature import ChunkVerifier, Signature, read_signature, verify
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import ChunkDecoder
+from dfs.gateway.test.links import presign
 
 NOW = 1369353600
 KEY = reduce(

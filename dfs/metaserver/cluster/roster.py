@@ -34,7 +34,6 @@ class ChunkServerEntry:
     What is known about one chunk server.  ``heard`` is monotonic seconds, None before its first heartbeat to this
     process; ``promised`` counts the transfers that it was given since, and ``promised_bytes`` what they will take.
     ``trouble``: why its disk is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat.
-    ``level`` is its feature level, 0 until it has reported.
     """
 
     record: NodeRecord
@@ -56,7 +55,6 @@ class ChunkServerEntry:
     clients: int = 0
     client_rate: int = 0
     ring: int = 0
-    level: int = 0
     disk: DiskInfo | None = None
 
     @property
@@ -121,8 +119,6 @@ class Roster:
         is_other = entry is not None and entry.record.incarnation != incarnation
         if peer.incarnation != incarnation or is_other:
             raise Forbidden(f"{peer.name} sent a report for another node's folder")
-        if entry is not None:
-            entry.level = peer.level
 
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """Update a node's entry from its records in the tables."""

@@ -381,20 +381,5 @@ class ChunkHead:
 
 
 @record
-class VerifyChunk:
-    """Re-read the replica from disk and compare every checksum."""
-
-    file_id: FileId
-    index: U32
-    generation: Generation
-
-
-@record
-class Verified:
-    length: U32
-    sha256: Sha256
-
-
-@record
 class Done:
     """The answer to a request that succeeded and has no result."""

@@ -22,10 +22,10 @@ from dfs.protocol.connection.hello import Handshake
 from dfs.protocol.connection.requests import encode_request
 from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.limits import HELLO_TIMEOUT, MAX_STRANGER_BODY
-from dfs.protocol.messages import Lease, VerifyChunk
+from dfs.protocol.messages import GetRing, Lease
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.test.nodes import ASK, Room, blocks, identity, put_request
-from dfs.protocol.values import BLOCK, FileId, Generation, Purpose, Role
+from dfs.protocol.values import BLOCK, Purpose, Role
 
 
 class Stranger(Protocol):
@@ -265,7 +265,7 @@ class AfterHelloTests(HostileCase):
     def test_forbidden_requests_reach_nobody(self) -> None:
         """A stranger's request for what only nodes may do never reaches the service."""
         stranger = self.greeted()
-        self.write(stranger, encode_request(1, VerifyChunk(FileId(1), 0, Generation(1)), 5))
+        self.write(stranger, encode_request(1, GetRing(0), 5))
         self.room.run()
         self.assertEqual([event for event in self.room.service.events if event[0] == "request"], [])
 

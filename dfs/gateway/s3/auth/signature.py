@@ -20,7 +20,7 @@ from dfs.gateway.http import Request
 from dfs.gateway.s3.errors import S3Error
 
 ALGORITHM = "AWS4-HMAC-SHA256"
-REGION = "us-east-1"  # of the links that the gateway makes; requests may name any
+REGION = "us-east-1"  # the one that the gateway names; requests may name any
 UNSIGNED = "UNSIGNED-PAYLOAD"
 EMPTY = sha256().hexdigest()
 MAX_SKEW = 900
@@ -208,30 +208,3 @@ class ChunkVerifier:
         self._previous = self._signature.sign(self._key, kind, self._previous, *digests)
         if not _same(self._previous, claimed):
             raise S3Error("SignatureDoesNotMatch", "the signature of a chunk of the body does not match")
-
-
-def presign(
-    method: str,
-    url: str,
-    name: str,
-    access_key: str,
-    key: bytes,
-    now: float,
-    expires: int,
-    query: Mapping[str, str] | None = None,
-) -> str:
-    """A link to a file at the gateway ``url``.  ``key`` is the signing key of the day of ``now``, and of REGION."""
-    base, signature = urlsplit(url), Signature(access_key, REGION, moment_of(now), "host", UNSIGNED)
-    path = f"{base.path}/{quote(name)}"
-    query = {
-        **(query or {}),
-        "X-Amz-Algorithm": ALGORITHM,
-        "X-Amz-Credential": f"{access_key}/{signature.scope}",
-        "X-Amz-Date": signature.moment,
-        "X-Amz-Expires": str(expires),
-        "X-Amz-SignedHeaders": "host",
-    }
-    text = next(_canonical_queries(query.items()))
-    canonical = signature.canonical_request(method, path, text, {"host": base.netloc})
-    value = signature.sign(key, "", sha256(canonical).hexdigest())
-    return f"{base.scheme}://{base.netloc}{path}?{text}&X-Amz-Signature={value}"

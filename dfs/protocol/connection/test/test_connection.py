@@ -30,16 +30,16 @@ from dfs.protocol.limits import MAX_INCOMING, MAX_ONE_WAY_BUFFER, MAX_OUTGOING, 
 from dfs.protocol.messages import (
     AddReplicas,
     ComposeFile,
+    GetRing,
     Lease,
     Operation,
     Registered,
     RenewLease,
     Source,
-    VerifyChunk,
 )
 from dfs.protocol.messages.failures import decode_error, encode_error
 from dfs.protocol.test.nodes import ASK, KEY, Room, Service, identity, put_request
-from dfs.protocol.values import FileId, Generation, NodeNumber, Purpose, Role
+from dfs.protocol.values import FileId, NodeNumber, Purpose, Role
 
 
 class RequestTests(SynchronousTestCase):
@@ -227,7 +227,7 @@ class PermissionTests(SynchronousTestCase):
         """A client may not ask what only nodes may; the service never sees it."""
         room = Room()
         client = room.dial(identity(Role.CLIENT, "client", key=b""))
-        call = client.call(VerifyChunk(FileId(1), 0, Generation(1)), 5)
+        call = client.call(GetRing(0), 5)
         self.assertRaises(Forbidden, room.until, call)
         self.assertEqual(room.until(client.call(ASK, 5)), Lease(7))
         self.assertEqual(room.service.events, [("connected", "client", False), ("request", "RenewLease")])
