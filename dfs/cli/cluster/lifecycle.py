@@ -31,6 +31,7 @@ from dfs.client.health.judge import judge
 from dfs.disk.errors import DiskError, Exists, Locked
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.dial import connect as dial
+from dfs.protocol.errors import VersionMismatch
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.values import Purpose, Role, cluster_id_of
@@ -257,6 +258,8 @@ async def wait_serving(
     while runtime.reactor.seconds() < end:
         try:
             document = await status_document(runtime, addresses, layout.login())
+        except VersionMismatch as error:
+            raise CommandFailed(error.message, f"first run `dfs cluster down --dir {layout.folder}`") from error
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}

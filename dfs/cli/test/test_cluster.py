@@ -33,6 +33,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.main import call
 from dfs.cli.parse import parse
 from dfs.disk.real import RealDisk
+from dfs.protocol.errors import VersionMismatch
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
 from dfs.runtime.local_cluster import is_free
@@ -428,6 +429,17 @@ class CommandTests(ClusterCase):
         self.patch(lifecycle, "status_document", status)
         waiting = wait_serving(fake_runtime(), layout, {server["name"] for server in servers})
         self.assertEqual(self.successResultOf(Deferred.fromCoroutine(waiting))["leader"], "meta-1")
+
+    def test_servers_too_old(self) -> None:
+        """`up` does not wait for running servers that are too old, and says how to replace them (S39)."""
+
+        async def status(*_: object) -> dict[str, Any]:
+            raise VersionMismatch("meta-1 runs dfs 0.3.0")
+
+        self.patch(lifecycle, "status_document", status)
+        waiting = Deferred.fromCoroutine(wait_serving(fake_runtime(), self.written(), {"meta-1"}))
+        failure = self.failureResultOf(waiting, CommandFailed).value
+        self.assertRegex(f"{failure.message}; {failure.hint}", "runs dfs 0.3.0; .*dfs cluster down")
 
     def test_one_start_at_a_time(self) -> None:
         """A second `up` in the same folder says that another one is at work."""
