@@ -219,7 +219,8 @@ class Service:
             if name not in answering
         ]
         if too_old := dict.fromkeys(machine_of(disk_of(name)) for name in self._steward.too_old):
-            return f"nothing is served, because dfs is too old on {', '.join(too_old)}: upgrade and restart it there"
+            where = ", ".join(too_old)
+            return f"nothing is served, because dfs is too old on {where}: stop it there, upgrade it, and start it"
         recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.words])
         for disk, record in machine.in_use():
             if record.recovery and recover.needs_owner(machine, record.recovery):

@@ -281,10 +281,15 @@ def doors_of(
     return GatewayAddresses(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
 
 
+def _other_members(machine: Machine) -> list[str]:
+    """The addresses of those on other machines."""
+    others = [address for name, address in machine.notes.members.items() if not machine.is_local(name)]
+    return [*others, *machine.options.hints]
+
+
 def _check_other_machines(machine: Machine, recovers: bool) -> None:
     """Refuse to start beside members that are too old, before a disk is written.  Blocks.  Raises CommandFailed."""
-    others = [address for name, address in machine.notes.members.items() if not machine.is_local(name)]
-    cluster, members = bytes.fromhex(machine.cluster), [*others, *machine.options.hints]
+    cluster, members = bytes.fromhex(machine.cluster), _other_members(machine)
     if recovers:  # a recovery would take them for lost, and make a second history beside theirs
         floor.check_members(cluster, members)
     floor.check_upgrade(RealDisk(), [disk.path for disk, _ in machine.in_use()], cluster, members)
@@ -314,12 +319,14 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     first = from_environment(os.environ, reads_minio=not options.install)
     for note in minio.notes(os.environ, [*options.variables, *first.variables]):
         tell(note)
-    if options.install:
-        if first:
-            raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
-        check_ports = partial(doors_of, options, machine.interface, lambda _: None)  # the service warns itself
-        return await install.install(options, machine, given_settings(settings), runtime, check_ports)
+    if options.install and first:
+        raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
     is_there = await machine.find_disks()
+    if options.install:
+        if is_there:  # or the unit that works would be restarted into the refusal
+            await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
+        check_ports = partial(doors_of, options, machine.interface, lambda _: None)  # the service warns itself
+        return await install.install(options, machine, is_there, given_settings(settings), runtime, check_ports)
     if options.existing and not is_there and not options.join:
         await machine.wait_for_disks()
         is_there = True

@@ -96,6 +96,7 @@ def _mount_units(paths: Iterable[str]) -> list[str]:
 async def install(
     options: argparse.Namespace,
     machine: Machine,
+    is_there: bool,
     settings: Mapping[str, str],
     runtime: Runtime,
     check_ports: Callable[[Collection[int]], object],
@@ -108,7 +109,6 @@ async def install(
             "this machine has no systemd", "have its service manager run `dfs serve --existing DISK...`"
         )
     former = _former_command()
-    is_there = await machine.find_disks()
     if options.existing and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
     check_ports(_ports_of(former) if former and await runtime.threads.run(_invocation) else ())

@@ -286,7 +286,8 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
 
 def upgrade(where: str) -> Advice:
     """For servers that are refused as too old."""
-    return Advice(f"Upgrade dfs on {where}, and restart it.", "Keep the disks as they are: they count again then.")
+    why = "Stop all old servers before you start one. Keep the disks as they are: they count again then."
+    return Advice(f"Upgrade dfs on {where}, and restart it.", why)
 
 
 def announce_maintenance(disks: Sequence[Disk]) -> Advice:
