@@ -27,13 +27,13 @@ from dfs.runtime.tcp import TcpInfo
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
-LEVEL = 6
+LEVEL = 7
 """This program's feature level: the highest ``Since`` in its messages."""
 
 OLDEST_LEVEL = 6
 """The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
 
-RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0"}
+RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0"}
 """The first release of each level, for messages."""
 
 

@@ -20,6 +20,7 @@ from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
 from dfs.metaserver.requests import policies
 from dfs.metaserver.tables import schema
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.values import CHUNK_SIZE, PIECE
 from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -121,7 +122,7 @@ class ChoiceTests(Case):
         """An older client is not told a field that it refuses."""
         self.start()
         self.assertEqual(self.advice(), 8 * MIB)
-        self.patch(policies, "LARGE_CHUNKS_LEVEL", policies.LARGE_CHUNKS_LEVEL + 1)
+        self.patch(policies, "LARGE_CHUNKS_LEVEL", LEVEL + 1)
         self.assertEqual(self.advice(), 0)
 
 
