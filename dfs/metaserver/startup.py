@@ -24,6 +24,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import TablesLost, open_machine
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members
+from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import open_storage
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import disk_of
@@ -55,6 +56,7 @@ ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
+    (NoSpace, "free some room on its disk"),
     (StorageCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
     (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
     (MarkerLost, "the other members go on without it; see doc/machines.md for how to replace it"),

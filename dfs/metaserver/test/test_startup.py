@@ -8,6 +8,7 @@ from dfs.disk.real import RealDisk
 from dfs.kv.errors import StoreFailed
 from dfs.metaserver.startup import FolderGone, fatal_sentence
 from dfs.raft.errors import StorageFailed
+from dfs.raft.storage.segment import NoSpace
 
 
 class SentenceTests(SynchronousTestCase):
@@ -20,6 +21,13 @@ class SentenceTests(SynchronousTestCase):
                 fatal_sentence("nas-1.m1", "/mnt/1/metadata", failure),
                 "nas-1.m1 stops: the disk is gone; check its disk, and leave `dfs serve` running",
             )
+
+    def test_full_disk(self):
+        """A disk that another program fills while a member is made there is no defect."""
+        self.assertEqual(
+            fatal_sentence("nas-1.m1", "/mnt/1/metadata", Failure(NoSpace("no space for a new log segment"))),
+            "nas-1.m1 stops: no space for a new log segment; free some room on its disk",
+        )
 
     def test_failed_sync(self):
         """Its mark refuses every start until a reboot, so the owner is not told to leave `dfs serve` running."""
