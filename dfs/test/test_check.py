@@ -121,8 +121,9 @@ class RunnerTests(TreeCase):
     def test_costs(self) -> None:
         """The CPU time of each group and of the dearest tests is printed, with that of a daemon which a test ran."""
         busy = "import time\nwhile time.process_time() < 1.1: pass"
-        daemon = f"{shlex.join([sys.executable, '-c', busy])} &"
-        self.module(FUNCTIONAL, dear=f"subprocess.check_output({daemon!r}, shell=True)", cheap="pass")
+        daemon = f"{shlex.join([sys.executable, '-c', busy])} >/dev/null & echo $!"
+        pid = f"int(subprocess.check_output({daemon!r}, shell=True))"
+        self.module(FUNCTIONAL, dear=f"import os, select; select.select([os.pidfd_open({pid})], [], [])", cheap="pass")
         out = self.ends(self.check("functional"), 0, "2 passed, 0 failed, 0 skipped")
         self.assertRegex(out, r"^functional \([1-9] s of CPU time.*\n +[1-9]\.\d s of CPU time .*test_dear\n\d+ s\n")
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import socket
 import subprocess
 import tarfile
 from collections.abc import Iterator
@@ -71,29 +70,15 @@ def check_command(case: RealClusterCase, commit: str) -> None:
 class ReleasedCase(RealClusterCase):
     """Starts the cluster of an archive."""
 
-    def setUp(self) -> None:
-        self.lock = socket.socket(socket.AF_UNIX)
-        self.addCleanup(self.lock.close)  # the last thing that is done: after the cluster was stopped
-        super().setUp()
-
     def start(self, commit: str, name: str) -> None:
         self.dir = unpack(self, commit, name)
-        self.reserve_addresses(f"{commit}-{name}.tar.xz")
+        self.reserve_addresses()
         self.dfs("cluster", "up")
 
-    def reserve_addresses(self, archive: str) -> None:
-        """The members' addresses are part of what was stored: wait until nobody else on this machine uses them, a
-        second run of this test least of all, since it has the same keys."""
-
-        def reserved() -> bool:
-            try:
-                self.lock.bind(f"\0dfs-released-{archive}")
-            except OSError:
-                return False
-            return True
-
-        self.until(reserved, "the end of another run of this test")
-        self.claim_ports()
+    def reserve_addresses(self) -> None:
+        """The members' addresses are part of what was stored.  So wait until no other test has claimed them, which
+        may still call a server that it has killed there, and until no other program uses them."""
+        self.until(self.claim_ports, "the end of other tests that have these ports")
         ports = [node.port for node in must_read(self.dir).nodes]
         self.until(lambda: all(map(is_free, ports)), f"an end of the programs that use the ports {ports}")
 
@@ -112,7 +97,7 @@ class ReleasedTests(ReleasedCase):
         stranger = ("ls", "--meta", must_read(self.dir).of_kind("meta")[0].address)
         self.assertEqual(self.document("protect", "--dry-run"), {"protected": False, "guests": []})
         self.assertEqual(self.run_dfs(*stranger, XDG_CONFIG_HOME=self.folder).returncode, 0)
-        self.assertRegex(self.dfs("protect", "on", "--dry-run"), r"(?s)^open.*127\.0\.0\.1 .* ListFiles")
+        self.assertRegex(self.dfs("protect", "on", "--dry-run"), r"(?s)^open.*\n127\.0\.0\.1 +[1-9]")
         self.dfs("protect", "on")
         self.assertEqual(self.run_dfs(*stranger, XDG_CONFIG_HOME=self.folder).returncode, 7)
         self.assertEqual(self.python(DIGESTS, stranger[-1]), SUMS)

@@ -46,7 +46,7 @@ class Cluster:
             "DFS_STATE": os.path.join(self.folder, "state"),
             "XDG_CONFIG_HOME": os.path.join(self.folder, "config"),
         }
-        self._exits, self._claims = ExitStack(), ExitStack()
+        self._exits, self._claims, self._claimed = ExitStack(), ExitStack(), set[int]()
         self.at_end(self._claims.close)
         if not folder:
             self.at_end(shutil.rmtree, self.folder, ignore_errors=True)
@@ -164,11 +164,16 @@ class Cluster:
         self.environment.update(settings)
         self.dfs("cluster", "up", "--no-gateway", "-m", str(meta), "-s", str(chunks))
 
-    def claim_ports(self) -> None:
-        """Hold the ports until the end, so that no other cluster gets that of a server which was killed here."""
-        layout = read(self.dir)
-        for claimed in filter(None, map(claim, layout.ports if layout else ())):
-            self._claims.enter_context(claimed)
+    def claim_ports(self) -> bool:
+        """Hold the ports until the end, so that no other cluster gets that of a server which was killed here.
+
+        Returns whether it holds them all."""
+        ports = layout.ports if (layout := read(self.dir)) else ()
+        for port in set(ports) - self._claimed:
+            if claimed := claim(port):
+                self._claims.enter_context(claimed)
+                self._claimed.add(port)
+        return self._claimed.issuperset(ports)
 
     def nodes(self) -> dict[str, dict[str, Any]]:
         """By name: name, kind, address, pid."""

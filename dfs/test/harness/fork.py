@@ -23,6 +23,8 @@ from pathlib import Path
 from pkgutil import iter_modules
 from typing import Any, NoReturn
 
+from twisted.logger import globalLogBeginner
+
 import dfs.cli.commands
 import dfs.cli.files
 from dfs.cli.main import main
@@ -84,6 +86,7 @@ def _become(words: list[str], environment: dict[str, str], network: str) -> None
             os.dup2(null, int(name))
     if sys.modules.pop("twisted.internet.reactor", None):  # of the command that starts us, or of another test
         del vars(internet)["reactor"]
+    globalLogBeginner._temporaryObserver = lambda event: None  # or it warns that trial has begun to log already
     signal.set_wakeup_fd(-1)
     for number in (signal.SIGTERM, signal.SIGCHLD, signal.SIGALRM):
         signal.signal(number, signal.SIG_DFL)

@@ -64,9 +64,12 @@ class ServeCluster(Cluster):
         return f"http://{self.address(1)}:9000"
 
     def unplug(self, *disks: str) -> None:
-        """Take the folders away from under their servers."""
+        """Take the folders away from under their servers.  Commands go on with a disk that stays, if there is one."""
         for disk in disks:
             os.rename(disk, f"{disk}-unplugged")
+        if self.dir in disks:
+            words = cast("list[str]", self.served[-1].process.args)
+            self.dir = next((word for word in words if os.path.exists(f"{word}/disk.json")), self.dir)
 
     def plug_in(self, *disks: str) -> None:
         for disk in disks:

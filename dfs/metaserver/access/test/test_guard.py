@@ -346,7 +346,8 @@ class GuardTests(SynchronousTestCase):
         self.do(guest.delete("secret/b"))
         self.denied(guest.users.add("mine", admin=True))
         self.denied(guest.acting_as(self.cluster.login.access_key_id).users.new_key("admin"))
-        self.assertEqual([each.host for each in self.do(self.admin.users.guests())], [self.host.ip])
+        guests = self.do(self.admin.users.guests())
+        self.assertEqual([(each.host, each.request) for each in guests], [(self.host.ip, "AddKey")])
         self.do(self.admin.users.protect())
         self.denied(guest.list())
 
