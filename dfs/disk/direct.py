@@ -1,7 +1,7 @@
 """A disk whose files can be told to write past the kernel's page cache (O_DIRECT).
 
 Chunk servers sync a streamed chunk at once, and seldom read it soon.  Copying it into fresh pages of the cache was most
-of their CPU time, and pushed out what is read often.  Reads still use the cache.
+of their CPU time, and pushed out what is read often.  Ordinary reads still use the cache.
 
 O_DIRECT promises nothing about durability, so every sync stays as it is.  It takes only whole pages from aligned
 memory: they are copied into a buffer that is used again, and a last partial page is written in the ordinary way.  So

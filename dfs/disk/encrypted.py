@@ -185,7 +185,7 @@ class EncryptedFile:
         """Write the range with the gap before it and the rest of its first and last block, and a header if needed."""
         size, key = self.size(), self.stored_key()
         if key is None and size:  # a new header ends the old bytes for good, so ask the disk itself once more
-            self._file.forget(START, 0)
+            self._file.distrust_cache()
             key = self.stored_key()
         start = min(offset, size)
         before = self.pread(start % BLOCK, start - start % BLOCK) if start % BLOCK else b""
@@ -227,12 +227,10 @@ class EncryptedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, START + offset)
 
-    def forget(self, length: int, offset: int) -> None:
-        """Drop a range from the cache.  Offset 0 drops the header too, so that a scrub finds damage to it."""
-        if not offset:
-            self._file.forget(START, 0)
-            self._key = None
-        self._file.forget(length + BLOCK, START + offset)
+    def distrust_cache(self) -> None:
+        """The header is read again too, so that a proof finds damage to it."""
+        self._file.distrust_cache()
+        self._key = None
 
     def close(self) -> None:
         self._file.close()

@@ -90,10 +90,9 @@ class IDiskFile(Interface):
         """Have the system begin to write a range to the disk, so that the next :meth:`sync` finds less to do.  Promises
         nothing and raises nothing: an error that it meets fails that :meth:`sync`."""
 
-    def forget(length: int, offset: int) -> None:
-        """Have the system drop its copy of a range from memory, where it may, so that what is read next comes from the
-        disk.  Only bytes that are synced can be dropped, and no page that the system uses at that moment; a disk has a
-        memory of its own, which this does not reach."""
+    def distrust_cache() -> None:
+        """From now on :meth:`pread` of this open file reads the disk, and not the system's copy in memory.  Whatever
+        proves that bytes are stored calls this first.  A disk has a memory of its own, which this does not reach."""
 
     def close() -> None:
         """Release the file; idempotent.  Syncs nothing."""

@@ -132,7 +132,7 @@ class Probe:
         with closing(self._disk.open(path, create=True)) as file:
             file.pwrite([page], 0)
             file.sync()
-            file.forget(PAGE, 0)
+            file.distrust_cache()
             if file.pread(PAGE, 0) != page:
                 raise DiskError(path, "it returns other bytes than were written", errno.EIO)
 
@@ -145,7 +145,7 @@ class Probe:
         for name in self._witnesses:
             try:
                 with closing(self._disk.open(f"{self.folder}/{name}", writable=False)) as file:
-                    file.forget(PAGE, 0)
+                    file.distrust_cache()
                     file.pread(PAGE, 0)
                 return
             except DiskError as error:

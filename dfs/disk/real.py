@@ -10,6 +10,8 @@ Everything here blocks and belongs on a thread of ``IThreads``.  What needs care
   disk (Rebello et al., ATC 2020).  The file remembers it and refuses for ever.
 - **Early writeback** waits for nothing, so the kernel tells most of its errors at the next
   fdatasync of the same descriptor.  What it tells at once is kept until then.
+- **Proofs read with O_DIRECT.**  To drop a range from the cache is not enough: Linux keeps a
+  large folio of which the range is only a part, and any page that is dirty or in use.
 - **Links.**  Nothing is ever written through a symbolic link at the last step of
   a path (``O_NOFOLLOW``); reading follows links, since users upload through them.
 - **Locks** are ``flock``: they end with the process however it ends, and belong to
@@ -21,6 +23,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import fcntl
+import mmap
 import os
 import shutil
 import socket
@@ -185,11 +188,34 @@ def reserve(descriptor: int, length: int) -> None:
             raise OSError(number, os.strerror(number))
 
 
+def read_direct(descriptor: int, length: int, offset: int) -> bytes | None:
+    """pread with O_DIRECT, or None where that is refused.  The file is opened again, because the flag would hold for
+    every thread that uses the descriptor."""
+    skip = offset % PAGE
+    size = skip + length + -(skip + length) % PAGE
+    try:
+        direct = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY | os.O_DIRECT | os.O_CLOEXEC)
+    except OSError:
+        return None
+    try:
+        os.posix_fadvise(direct, offset - skip, size, os.POSIX_FADV_DONTNEED)  # some file systems ignore O_DIRECT
+        pages, got = memoryview(mmap.mmap(-1, size, mmap.MAP_PRIVATE)), 0
+        while got < size and not got % PAGE and (count := os.preadv(direct, [pages[got:]], offset - skip + got)):
+            got += count
+        return bytes(pages[skip : min(got, skip + length)])
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        return None
+    finally:
+        os.close(direct)
+
+
 @implementer(IDiskFile)
 class RealFile:
     """An open file descriptor.  Made by :meth:`RealDisk.open` only."""
 
-    is_lock = False
+    is_lock = _distrusts_cache = False
 
     def __init__(self, path: str, descriptor: int, files: OpenFiles | None = None) -> None:
         self.path = path
@@ -205,6 +231,10 @@ class RealFile:
 
     def pread(self, length: int, offset: int) -> bytes:
         with translated(self.path):
+            if self._distrusts_cache and length:
+                if (content := read_direct(self._descriptor, length, offset)) is not None:
+                    return content
+                os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)  # all of it, so every folio goes
             piece = os.pread(self._descriptor, length, offset)
             if len(piece) == length or not piece:
                 return piece
@@ -294,12 +324,8 @@ class RealFile:
             self._failure = failure
             return False
 
-    def forget(self, length: int, offset: int) -> None:
-        """Whole pages only: the kernel keeps one of which a part was not named, so the range is widened to pages."""
-        start = offset - offset % PAGE
-        end = offset + length + -(offset + length) % PAGE
-        with translated(self.path):
-            os.posix_fadvise(self._descriptor, start, end - start, os.POSIX_FADV_DONTNEED)
+    def distrust_cache(self) -> None:
+        self._distrusts_cache = True
 
     @property
     def has_failed(self) -> bool:

@@ -45,17 +45,22 @@ class Digest(Protocol):
 class ChunkReader:
     """One replica, open for reading.  ``footer`` is what the file says of itself, checked against ``ref``."""
 
-    def __init__(self, disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | None = None) -> None:
+    def __init__(
+        self, disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | None = None, from_disk: bool = False
+    ) -> None:
         """
         Open a replica and check its footer.  Raises ReplicaCorrupt, Unreadable, NotFound, DiskError.
 
         :param where: where it is packed, or the path of its file, if that is not in its place.
+        :param from_disk: nothing comes from the system's cache, not even the footer or the head of its record.
         """
         try:
             if isinstance(where, Place):
-                self._file: IDiskFile = open_record(disk, layout, ref, where)
+                self._file: IDiskFile = open_record(disk, layout, ref, where, from_disk=from_disk)
             else:
                 self._file = disk.open(where or layout.path(ref), writable=False)
+                if from_disk:
+                    self._file.distrust_cache()
         except BadFooter as error:
             raise ReplicaCorrupt(f"the replica's record is bad: {error}") from error
         except DiskError as error:
@@ -89,7 +94,7 @@ class ChunkReader:
         for start in range(offset, offset + length, BLOCK):
             block = self._block(start, min(BLOCK, offset + length - start))
             if first_unsound(block) is not None:
-                self._file.forget(block.length, start)
+                self._file.distrust_cache()
                 block = self._block(start, block.length)
                 if (piece := first_unsound(block)) is not None:
                     bad = start + piece * PIECE
@@ -99,10 +104,6 @@ class ChunkReader:
             for block in blocks:
                 digest.update(*block.pieces)
         return blocks
-
-    def forget(self) -> None:
-        """Read from the disk from now on, not from the system's cache."""
-        self._file.forget(self.footer.length, 0)
 
     def _block(self, offset: int, length: int) -> Block:
         """
@@ -154,15 +155,13 @@ def open_replica(
 ) -> tuple[ChunkReader, FirstRead | None]:
     """Open a replica and, where ``wanted`` is within it, read the first READ bytes around that: most reads then cost
     one call of a thread.  Raises what ChunkReader and its ``read`` do."""
-    reader = ChunkReader(disk, layout, ref, where)
+    reader = ChunkReader(disk, layout, ref, where, wanted is not None and wanted.from_disk)
     if wanted is None or wanted.offset + wanted.length > reader.footer.length:
         return reader, None
     start, end = covering(wanted.offset, wanted.length, reader.footer.length)
     length = min(READ, end - start)
     last = start + length == end
     try:
-        if wanted.from_disk:
-            reader.forget()
         first = FirstRead(start, length, wanted.digest, reader.read(start, length, wanted.digest), last)
     except BaseException:
         reader.close()
@@ -198,9 +197,8 @@ def footer_of(disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | N
 def verify(disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | None = None) -> Footer:
     """Read the whole replica from the disk and compare every CRC-32C and the SHA-256.  Raises ReplicaCorrupt,
     Unreadable, NotFound, DiskError."""
-    reader = ChunkReader(disk, layout, ref, where)
+    reader = ChunkReader(disk, layout, ref, where, from_disk=True)
     try:
-        reader.forget()
         digest = hashlib.sha256()
         for offset in range(0, reader.footer.length, READ):
             reader.read(offset, READ, digest)

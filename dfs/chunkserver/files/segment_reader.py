@@ -54,8 +54,8 @@ class RecordFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         """Do nothing: a record is read-only."""
 
-    def forget(self, length: int, offset: int) -> None:
-        self._file.forget(length, self._head.place.offset + BODY + offset)
+    def distrust_cache(self) -> None:
+        self._file.distrust_cache()
 
     def close(self) -> None:
         self._file.close()
@@ -64,11 +64,15 @@ class RecordFile:
         return ReadOnly(self.path, "a packed replica is read-only", errno.EBADF)
 
 
-def open_record(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, aside: bool = False) -> RecordFile:
+def open_record(
+    disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, aside: bool = False, from_disk: bool = False
+) -> RecordFile:
     """The replica in a record, ``aside``: also one that was set aside there.  Raises BadFooter where the record is not
     whole or another's, NotFound where it was taken away, DiskError."""
     file = disk.open(layout.segment(name_of(place.segment)), writable=False)
     try:
+        if from_disk:
+            file.distrust_cache()
         head = segment_format.decode_head(file.pread(BODY, place.offset), place, None)
         if head is None:
             raise BadFooter("damaged", f"there is no record header at offset {place.offset} of {file.path}")

@@ -51,14 +51,15 @@ class DiskContract:
         verifyObject(IDiskLock, lock)
         lock.release()
 
-    def test_forget(self) -> None:
-        """What is synced is read from the disk after it was forgotten, and what is not is still there."""
-        file = self.disk.open(self.path("f"), create=True)
-        file.pwrite([b"a" * 10_000], 0)
+    def test_distrust_cache(self) -> None:
+        """Reads past the cache return what was written, synced or not, in any range."""
+        file, content = self.disk.open(self.path("f"), create=True), bytes(range(250)) * 80
+        file.pwrite([content[:10_000]], 0)
         file.sync()
-        file.pwrite([b"b" * 10_000], 10_000)
-        file.forget(20_000, 0)
-        self.assertEqual(file.pread(20_000, 0), b"a" * 10_000 + b"b" * 10_000)
+        file.distrust_cache()
+        file.pwrite([content[10_000:]], 10_000)
+        for length, offset in ((20_000, 0), (0, 0), (4096, 4096), (5000, 4001), (9000, 19_990), (10, 20_001)):
+            self.assertEqual(file.pread(length, offset), content[offset : offset + length])
 
     def test_begin_writeback(self) -> None:
         """Writeback may begin at any time; the bytes stay as they are and the sync makes them durable."""

@@ -140,11 +140,11 @@ class EncryptedFileTests(SynchronousTestCase):
             self.below.flip_bits("/f", offset + 10)
         below = self.below.open("/f")
 
-        def read_from_the_disk(length, start):
+        def read_from_the_disk():
             for offset in COPIES:
                 self.below.flip_bits("/f", offset + 10)
 
-        self.patch(type(below), "forget", staticmethod(read_from_the_disk))
+        self.patch(type(below), "distrust_cache", staticmethod(read_from_the_disk))
         self.disk.open("/f").pwrite([b" more"], 7)
         self.assertEqual(self.content(), b"content more")
 

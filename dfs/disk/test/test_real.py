@@ -6,7 +6,9 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import mmap
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -79,25 +81,25 @@ class RealDiskTests(SynchronousTestCase):
         self.addCleanup(file.close)
         self.assertRaises(DiskFull, file.pwrite, [b"x"], 0)
 
-    def test_forgotten_bytes_leave_memory(self) -> None:
-        """S17: what was synced and forgotten comes from the disk: the kernel says that it would have to wait."""
-        if file_system_of(self.root) == "tmpfs":
-            raise SkipTest("the temporary folder is on a file system without a disk")
+    def test_proof_reads_the_disk(self) -> None:
+        """S17: a page in the middle of a long write comes from the disk, even while the kernel has to keep it."""
         file = self.disk.open(f"{self.root}/f", create=True)
         self.addCleanup(file.close)
-        file.pwrite([bytes(10_000)], 0)
+        file.pwrite([b"x" * (1 << 20)], 0)
         file.sync()
-        descriptor = os.open(f"{self.root}/f", os.O_RDONLY)
-        self.addCleanup(os.close, descriptor)
-        look = bytearray(100)
-        self.assertEqual(os.preadv(descriptor, [look], 9_000, os.RWF_NOWAIT), 100)
-        for _ in range(1000):  # something else in the kernel may hold the page for a moment, and it stays
-            file.forget(9_950, 50)
-            try:
-                os.preadv(descriptor, [look], 9_000, os.RWF_NOWAIT)
-            except BlockingIOError:
-                return
-        self.fail("what was forgotten is still in memory")
+
+        def is_from_disk() -> bool:
+            before = resource.getrusage(resource.RUSAGE_THREAD).ru_inblock
+            self.assertEqual(file.pread(100, 500_000), b"x" * 100)
+            return resource.getrusage(resource.RUSAGE_THREAD).ru_inblock > before
+
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        if not is_from_disk():
+            raise SkipTest("the temporary folder is on a file system without a disk")
+        with mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as mapped:
+            self.assertEqual(mapped[500_000], ord("x"))
+            file.distrust_cache()
+            self.assertEqual([is_from_disk(), is_from_disk()], [True, True])
 
     def test_failed_writeback_fails_the_sync(self) -> None:
         """An error that the kernel tells when writeback begins is the next sync's, even if that would find nothing."""

@@ -89,7 +89,7 @@ class SimulatedFile:
         self._inode = inode
         self._writable = writable
         self._open = True
-        self._failed = self._bypasses = False
+        self._failed = self._bypasses = self._distrusts_cache = False
 
     def size(self) -> int:
         self._begin("size")
@@ -99,6 +99,8 @@ class SimulatedFile:
         self._begin("pread", length, offset=offset)
         if any(offset < bad + SECTOR and bad < offset + length for bad in self._disk.bad_sectors.get(self._inode, ())):
             raise DiskError(self.path, os.strerror(errno.EIO), errno.EIO)
+        if self._distrusts_cache:
+            self._inode.forget(offset, offset + length)
         return bytes(self._inode.content[offset : offset + length])
 
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
@@ -162,9 +164,8 @@ class SimulatedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         """Does nothing: it promises nothing, and a crash may keep unsynced bytes anyway."""
 
-    def forget(self, length: int, offset: int) -> None:
-        """Takes no time and never fails, so it is no operation that a crash could come before."""
-        self._inode.forget(offset, offset + length)
+    def distrust_cache(self) -> None:
+        self._distrusts_cache = True
 
     def close(self) -> None:
         self._open = False
@@ -317,8 +318,8 @@ class SimulatedDisk:
     def flip_bits(self, path: str, offset: int, mask: int = 1, hidden: bool = False) -> None:
         """Damage the byte at ``offset`` on the disk itself; no operation reports it.
 
-        :param hidden: the system's memory still has the good byte: reads return it until a crash, or until it is
-            forgotten.
+        :param hidden: the system's memory still has the good byte: reads return it until a crash, or until one of
+            them distrusts the cache.
         """
         inode = self._find(path)
         assert isinstance(inode, Inode), path

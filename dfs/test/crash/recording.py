@@ -177,8 +177,8 @@ class RecordedFile:
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, offset)
 
-    def forget(self, length: int, offset: int) -> None:
-        self._file.forget(length, offset)
+    def distrust_cache(self) -> None:
+        self._file.distrust_cache()
 
     def close(self) -> None:
         self._file.close()

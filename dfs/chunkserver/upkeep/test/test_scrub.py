@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from attrs import evolve
 from crc32c import crc32c
 from hypothesis import given
@@ -18,8 +20,8 @@ from dfs.chunkserver.test.fakes import content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.upkeep import scrub
 from dfs.chunkserver.upkeep.scrub import IDLE_RATE, MAX_RATE, SLOT, Scrubber, ScrubPass
+from dfs.disk import real
 from dfs.disk.errors import DiskError
-from dfs.disk.real import RealFile
 from dfs.protocol.messages import DamageKind
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 from dfs.simulation.world.disk import SimulatedDisk
@@ -112,13 +114,18 @@ class ScrubTests(StoreCase):
         self.clock.pump([step] * int(seconds / step))
 
     def test_reads_the_disk(self) -> None:
-        """S11: what the system remembers of a replica proves nothing of the disk, so it is forgotten first."""
-        forgotten: list[tuple[str, int]] = []
-        self.patch(RealFile, "forget", lambda file, length, offset: forgotten.append((file.path, length)))
+        """S11: rot is found although the cache has the good bytes, also in the footer."""
         self.put(ref(1))
+        read_direct = real.read_direct
+
+        def rotten(descriptor: int, length: int, offset: int) -> bytes:
+            content = read_direct(descriptor, length, offset) or os.pread(descriptor, length, offset)
+            return content.replace(b"DFCE", b"DFCF")
+
+        self.patch(real, "read_direct", rotten)
         self.scrubber()
         self.pump(10)
-        self.assertEqual(forgotten, [(self.layout.path(ref(1)), 3 * PIECE + 5)])
+        self.assertEqual((self.store.index.get(ref(1)), self.store.damage.corrupt), (None, 1))
 
     def test_key_order(self) -> None:
         """S11: a pass reads every replica once, in the order of the index, and the next one comes a period later."""

@@ -199,7 +199,7 @@ class _File:
     def begin_writeback(self, length: int, offset: int) -> None:
         return None
 
-    def forget(self, length: int, offset: int) -> None:
+    def distrust_cache(self) -> None:
         return None
 
     def close(self) -> None:
