@@ -23,7 +23,7 @@ from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import encryption
-from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, explain, open_folder
+from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, explain, mend, open_folder
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.gate import Gate
@@ -47,6 +47,7 @@ from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.chunkserver.upkeep.scrub import Scrubber
+from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.keys import WARNING
@@ -169,7 +170,8 @@ class ChunkServer(Service):
         return identity
 
     def _prepare(self, folder: OpenFolder) -> FolderIdentity:
-        """Format a new folder, or move an encrypted one to the current disk key.  Blocks.  Raises RefusedStart."""
+        """Format a new folder, or mend the identity and seal it with the current disk key.  Blocks.  Raises
+        RefusedStart."""
         config, identity, keys, entropy = self.config, folder.identity, self.config.disk_keys, self.runtime.entropy
         if identity is None and keys is None:
             return claim(self.disk, folder, config.node, self.cluster, entropy(16))
@@ -178,6 +180,11 @@ class ChunkServer(Service):
             _log.warn(WARNING, path=keys.path)
             new = FolderIdentity(config.node, self.cluster, entropy(16))
             return encryption.claim(self.disk, folder, new, keys, entropy)
+        try:
+            with failed_sync.marked(self.disk, config.data):
+                mend(self.disk, config.data, identity)
+        except DiskError as error:
+            raise RefusedStart(explain(config.data, error)) from error
         if keys is not None and not keys.is_current(identity.sealed_key):
             identity = encryption.seal_again(self.disk, config.data, identity, keys, entropy)
             _log.info("{data} is sealed with the disk key {key} now", data=config.data, key=keys.current.hex())

@@ -12,6 +12,7 @@
 - :mod:`dfs.disk.shared_memory`: reads the memory that another process shares;
 - :mod:`dfs.disk.probe`: whether a server's disk still works;
 - :mod:`dfs.disk.failed_sync`: the mark that a failed sync leaves in a folder;
+- :mod:`dfs.disk.small_files`: files that are replaced as a whole, and kept twice;
 - :mod:`dfs.disk.sparse`: zeros are written as holes.
 
 The simulated disk, which forgets what was not synced, is ``dfs.simulation.world.disk``.

@@ -4,7 +4,8 @@
 
     FOLDER/LOCK             held while the folder is in use
     FOLDER/STORE            the marker, one line: dfs-store 1 ENGINE GENERATION CRC-32C
-    FOLDER/STORE.first      while a server that has had tables makes empty ones; it becomes the marker
+    FOLDER/STORE.copy       the same again (see dfs.disk.small_files)
+    FOLDER/STORE.first      while a server that has had tables makes empty ones
     FOLDER/tables-000001/   the engine's files of that generation
 
 The marker is the truth.  A replacement (an installed snapshot, a conversion) is built in the
@@ -24,7 +25,7 @@ from typing import Protocol
 from attrs import frozen
 from crc32c import crc32c
 
-from dfs.disk import failed_sync
+from dfs.disk import failed_sync, small_files
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO, BERKELEYDB, CACHE, SEMIDBM, is_installed, large_engine, open_engine
@@ -34,7 +35,6 @@ from dfs.kv.interfaces import IKeyValueStore
 MARKER = "STORE"
 FIRST_MARKER = "STORE.first"
 LOCK = "LOCK"
-MAX_MARKER = 256
 _LINE = re.compile(rb"(dfs-store 1 ([a-z]+) ([0-9]{1,9})) ([0-9a-f]{8})\n\Z")
 
 
@@ -56,38 +56,34 @@ class Marker:
         return f"tables-{self.generation:06d}"
 
 
+def _parse(content: bytes) -> Marker | None:
+    match = _LINE.match(content)
+    return Marker(match[2].decode(), int(match[3])) if match and crc32c(match[1]) == int(match[4], 16) else None
+
+
 def decode_marker(content: bytes, path: str) -> Marker:
     """Parse the store's marker.  Raises StoreCorrupt, naming ``path``."""
-    match = _LINE.match(content)
-    if match is None or crc32c(match[1]) != int(match[4], 16):
+    if (marker := _parse(content)) is None:
         raise StoreCorrupt(f"{path}: offset 0: the marker of the store fails its check")
-    return Marker(match[2].decode(), int(match[3]))
+    return marker
 
 
 def read_marker(disk: IDisk, folder: str) -> Marker | None:
-    """Read the store's marker.  Returns None if no store has been created yet."""
+    """Read the store's marker or its copy.  Returns None if no store has been created yet."""
     path = f"{folder}/{MARKER}"
-    if not disk.exists(path):
+    if not small_files.exists(disk, path):
         return None
-    file = disk.open(path, writable=False)
-    try:
-        return decode_marker(file.pread(MAX_MARKER, 0), path)
-    finally:
-        file.close()
+    marker = decode_marker(small_files.read_either(disk, path, lambda content: bool(_parse(content))), path)
+    generations = [name for name in disk.list_folder(folder) if name.startswith("tables-")]
+    if generations and marker.folder_name not in generations:  # such as a copy that an earlier release has not updated
+        raise StoreCorrupt(f"{path}: the marker names {marker.folder_name}, but only other tables are there")
+    return marker
 
 
-def write_marker(disk: IDisk, folder: str, marker: Marker, draft: str = f"{MARKER}.new") -> None:
-    """Write the store's marker durably.  It is written under the name ``draft``, and then renamed."""
-    file = disk.open(f"{folder}/{draft}", create=True)
+def write_marker(disk: IDisk, folder: str, marker: Marker) -> None:
+    """Write the store's marker and its copy durably."""
     with failed_sync.marked(disk, folder):
-        try:
-            file.truncate(0)
-            file.pwrite([marker.encode()], 0)
-            file.sync()
-        finally:
-            file.close()
-        disk.rename(f"{folder}/{draft}", f"{folder}/{MARKER}")
-        disk.sync_folder(folder)
+        small_files.write_both(disk, f"{folder}/{MARKER}", marker.encode())
 
 
 def choose(engine: str, marker: Marker | None, folder: str) -> str:
@@ -159,6 +155,9 @@ class StoreFolder:
             with failed_sync.marked(disk, path):
                 disk.sync_folder(path)
             self.marker = read_marker(disk, path)
+            if self.marker is not None:
+                with failed_sync.marked(disk, path):
+                    small_files.mend(disk, f"{path}/{MARKER}", self.marker.encode())
             self._engine = choose(engine, self.marker, path)
         except BaseException:
             self._lock.release()
@@ -185,8 +184,12 @@ class StoreFolder:
         self._current = self._open(marker)
         if self.marker is None:
             self._current.sync()
-            write_marker(self._disk, self._path, marker, FIRST_MARKER)
+            write_marker(self._disk, self._path, marker)
             self.marker = marker
+        if self._disk.exists(f"{self._path}/{FIRST_MARKER}"):
+            self._disk.unlink(f"{self._path}/{FIRST_MARKER}")
+            with failed_sync.marked(self._disk, self._path):
+                self._disk.sync_folder(self._path)
         return self._current
 
     def begin(self, engine: str | None = None) -> IKeyValueStore:
@@ -212,7 +215,7 @@ class StoreFolder:
         store.sync()
         try:
             write_marker(self._disk, self._path, marker)
-        except DiskFull:  # never the error of a sync, so the rename has not happened
+        except DiskFull:  # never the error of a sync, so the marker's rename has not happened
             raise
         except BaseException:  # the marker may name either generation, so both stay
             self._next = None

@@ -17,6 +17,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.marks import LOG_MARK
+from dfs.disk.small_files import read_file
 from dfs.metaserver.damaged_tables import was_damaged
 from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.security import sealing
@@ -154,7 +155,7 @@ def _read_copies(
 
 
 def _read_record(folder: Folder, name: str) -> DiskRecord:
-    return records.decode(records.read_file(folder.files, f"{folder.root}/{name}"))
+    return records.decode(read_file(folder.files, f"{folder.root}/{name}"))
 
 
 def _read_key(folder: Folder, name: str, cluster: str, keys: DiskKeys | None) -> bytes:

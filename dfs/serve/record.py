@@ -16,24 +16,24 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, nullcontext, suppress
+from collections.abc import Mapping
+from contextlib import nullcontext, suppress
 from typing import Any
 
 from attrs import asdict, field, frozen
 
 from dfs.client.admin.keys import ROTATION_SUFFIX
-from dfs.disk.errors import DiskError, NotFound, ReadOnly
+from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
+from dfs.disk.small_files import both, erasing, read_file, write_both, write_draft
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, member_name
 
 VERSION = 2
-RECORD_FILES = DISK_FILE, f"{DISK_FILE}.copy"
-KEY_FILES = KEY_FILE, f"{KEY_FILE}.copy"
-MAX_FILE = 1 << 20
+RECORD_FILES = both(DISK_FILE)
+KEY_FILES = both(KEY_FILE)
 UNKNOWN_EPOCH = -1
 KEEP = (
     "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
@@ -154,18 +154,12 @@ def decode(content: bytes) -> DiskRecord:
         raise damaged from None
 
 
-def read_file(files: IDisk, path: str) -> bytes:
-    with closing(files.open(path, writable=False)) as file:
-        return file.pread(MAX_FILE, 0)
-
-
 def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
     """Write the record and these other files durably. After a crash each has its old or its new content.
 
     A secret without content is removed. What a sealed secret replaces, or what is removed, is overwritten with zeros.
     """
-    first, copy = (f"{root}/{name}" for name in RECORD_FILES)
-    _write_new(files, first, encode(record))  # first, so that a half-made disk is recognized as ours
+    write_draft(files, f"{root}/{DISK_FILE}", encode(record))  # first, so that a half-made disk is recognized as ours
     for name, content in secrets.items():
         path = f"{root}/{name}"
         is_hidden = not content or is_sealed(content)
@@ -173,18 +167,15 @@ def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[st
             _erase_leftovers(files, root, name)
         if _is_up_to_date(files, path, content):
             continue
-        with _erasing(files, path) if is_hidden else nullcontext():
+        with erasing(files, path) if is_hidden else nullcontext():
             if content:
-                _write_new(files, path, content)
+                write_draft(files, path, content)
                 files.rename(f"{path}.new", path)
             else:
                 with suppress(NotFound):
                     files.unlink(path)
             files.sync_folder(root)
-    _write_new(files, copy, encode(record))
-    for path in (copy, first):  # in this order, the copy is never the older one
-        files.rename(f"{path}.new", path)
-        files.sync_folder(root)
+    write_both(files, f"{root}/{DISK_FILE}", encode(record), has_draft=True)
 
 
 def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
@@ -204,32 +195,6 @@ def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
 def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
     """Erase what `dfs serve` or `dfs key` left when it was killed while it replaced this secret."""
     for path in filter(files.exists, (f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}")):
-        with _erasing(files, path):
+        with erasing(files, path):
             files.unlink(path)
             files.sync_folder(root)
-
-
-@contextmanager
-def _erasing(files: IDisk, path: str) -> Iterator[None]:
-    """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space.
-
-    A file that has another name too, such as a hard link in a backup, is left as it is.  So is one that can be removed
-    but not written, because it is read-only or belongs to root.
-    """
-    former = None
-    with suppress(NotFound, ReadOnly):
-        former = files.open(path) if files.stat(path).links <= 1 else None
-    if former is None:
-        yield
-        return
-    with closing(former):
-        yield
-        former.pwrite([bytes(former.size())], 0)
-        former.sync()
-
-
-def _write_new(files: IDisk, path: str, content: bytes) -> None:
-    with closing(files.open(f"{path}.new", create=True)) as file:
-        file.truncate(0)
-        file.pwrite([content], 0)
-        file.sync()

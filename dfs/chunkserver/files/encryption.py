@@ -1,13 +1,12 @@
 """Encrypted data folders.  doc/adr/encryption-at-rest.md gives the reasons.
 
 A folder is encrypted from its formatting or never.  It has a random *folder key*, which lies in its identity, sealed
-with the disk key.  So a change of the disk key rewrites only that file.  Everything here blocks.
+with the disk key.  So a change of the disk key rewrites only that file and its copy.  Everything here blocks.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing
 
 from attrs import evolve
 
@@ -18,6 +17,7 @@ from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import KEY, DiskKeys, WrongKey
+from dfs.disk.small_files import both, erasing
 from dfs.protocol.messages import SealedKey
 
 Entropy = Callable[[int], bytes]
@@ -25,7 +25,7 @@ Entropy = Callable[[int], bytes]
 
 def is_encrypted(disk: IDisk, root: str) -> bool | None:
     """Whether a data folder is encrypted, or None if it is not formatted yet.  Raises RefusedStart, DiskError."""
-    return bool(identities.read(disk, root).sealed_key) if disk.exists(f"{root}/identity") else None
+    return bool(identities.read(disk, root).sealed_key) if identities.exists(disk, root) else None
 
 
 def _purpose(identity: FolderIdentity) -> bytes:
@@ -57,7 +57,7 @@ def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> by
 def files_of(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys | None, entropy: Entropy) -> IDisk:
     """The disk through which the store of this folder works.  Raises RefusedStart."""
     key = folder_key(root, identity, keys)
-    return EncryptedDisk(disk, key, entropy, (f"{root}/identity", f"{root}/identity.tmp")) if key else disk
+    return EncryptedDisk(disk, key, entropy, {f"{root}/{name}" for name in identities.FILES}) if key else disk
 
 
 def claim(
@@ -76,12 +76,8 @@ def seal_again(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys,
     sealed = keys.seal(_purpose(identity), folder_key(root, identity, keys), entropy)
     identity = evolve(identity, sealed_key=sealed)
     try:
-        with closing(disk.open(f"{root}/identity")) as former:
-            is_shared = disk.stat(former.path).links > 1
+        with erasing(disk, *both(f"{root}/identity")):
             identities.write(disk, root, identity)
-            if not is_shared:
-                former.pwrite([bytes(former.size())], 0)
-                former.sync()
     except DiskError as error:
         raise RefusedStart(identities.explain(root, error)) from error
     return identity

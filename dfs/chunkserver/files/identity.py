@@ -1,6 +1,6 @@
 """Who a data folder belongs to, and the lock that keeps a second process off.
 
-Identity file (written once, when the folder is formatted), big endian::
+Identity file (kept twice, see dfs.disk.small_files), big endian::
 
     offset size
        0     1   version, 1; 2 where the folder has segments; 3 where it is encrypted
@@ -24,7 +24,7 @@ from crc32c import crc32c
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.numbers import format_numbers
 from dfs.chunkserver.files.paths import HEX, chunk_folders
-from dfs.disk import keys
+from dfs.disk import keys, small_files
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
 
@@ -35,7 +35,8 @@ ENCRYPTED_VERSION = 3
 """Such a folder may have segments too."""
 SEALED_KEY = keys.OVERHEAD + keys.KEY
 MAGIC = b"DFI"
-MAX_FILE = 37 + 255 + SEALED_KEY + 4
+FILES = tuple(f"{name}{end}" for name in small_files.both("identity") for end in ("", ".new"))
+"""Its copies and their drafts."""
 
 
 @frozen
@@ -67,6 +68,10 @@ def encode(identity: FolderIdentity) -> bytes:
     return body + crc32c(body).to_bytes(4, "big")
 
 
+def _is_sound(content: bytes) -> bool:
+    return len(content) >= 42 and crc32c(content[:-4]).to_bytes(4, "big") == content[-4:] and content[1:4] == MAGIC
+
+
 def decode(content: bytes, path: str) -> FolderIdentity:
     """Parse an identity file.  Raises RefusedStart."""
     if content[1:4] == MAGIC and content[0] not in (VERSION, SEGMENTS_VERSION, ENCRYPTED_VERSION):
@@ -74,7 +79,7 @@ def decode(content: bytes, path: str) -> FolderIdentity:
             f"{path} has version {content[0]}, not {VERSION} to {ENCRYPTED_VERSION}: upgrade dfs to the version that "
             "wrote it"
         )
-    if len(content) < 42 or crc32c(content[:-4]).to_bytes(4, "big") != content[-4:] or content[1:4] != MAGIC:
+    if not _is_sound(content):
         raise RefusedStart(
             f"{path} is damaged: restore it from a backup, or start with an empty folder and let the cluster repair"
         )
@@ -131,8 +136,8 @@ def explain(root: str, error: DiskError) -> str:
 
 
 def _read(disk: IDisk, root: str, node: str, cluster: bytes) -> FolderIdentity | None:
-    if not disk.exists(f"{root}/identity"):
-        left = set(disk.list_folder(root)) - {"lock", "chunks", "quarantine", "numbers", "identity.tmp"}
+    if not exists(disk, root):
+        left = set(disk.list_folder(root)) - {"lock", "chunks", "quarantine", "numbers", "identity.tmp", *FILES}
         if left:
             raise RefusedStart(f"{root} is not empty ({min(left)}) and has no identity: choose an empty folder")
         _check_empty(disk, root)
@@ -148,14 +153,20 @@ def _read(disk: IDisk, root: str, node: str, cluster: bytes) -> FolderIdentity |
     return found
 
 
+def exists(disk: IDisk, root: str) -> bool:
+    """Whether the folder is formatted.  Raises DiskError."""
+    return small_files.exists(disk, f"{root}/identity")
+
+
 def read(disk: IDisk, root: str) -> FolderIdentity:
-    """What the file says.  Raises RefusedStart, DiskError."""
+    """What the file or its copy says.  Raises RefusedStart, DiskError."""
     path = f"{root}/identity"
-    file = disk.open(path, writable=False)
-    try:
-        return decode(file.pread(MAX_FILE + 1, 0), path)
-    finally:
-        file.close()
+    return decode(small_files.read_either(disk, path, _is_sound), path)
+
+
+def mend(disk: IDisk, root: str, identity: FolderIdentity) -> None:
+    """Make both copies say what was read.  Raises SyncFailed."""
+    small_files.mend(disk, f"{root}/identity", encode(identity), is_secret=bool(identity.sealed_key))
 
 
 def mark_segments(disk: IDisk, root: str) -> None:
@@ -194,16 +205,8 @@ def _format(disk: IDisk, root: str, identity: FolderIdentity) -> FolderIdentity:
 
 
 def write(disk: IDisk, root: str, identity: FolderIdentity) -> None:
-    """Replace the file atomically and durably.  Raises DiskError."""
-    file = disk.open(f"{root}/identity.tmp", create=True)
-    try:
-        file.truncate(0)
-        file.pwrite([encode(identity)], 0)
-        file.sync()
-    finally:
-        file.close()
-    disk.rename(f"{root}/identity.tmp", f"{root}/identity")
-    disk.sync_folder(root)
+    """Replace both copies durably.  Raises DiskError."""
+    small_files.write_both(disk, f"{root}/identity", encode(identity))
 
 
 def _parents(root: str) -> list[str]:

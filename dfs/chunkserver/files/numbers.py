@@ -30,7 +30,7 @@ import struct
 
 from crc32c import crc32c
 
-from dfs.disk.errors import NotFound
+from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 
 RANGE = 10_000
@@ -116,6 +116,19 @@ def read_reserved(disk: IDisk, path: str) -> int | None:
     if len(valid) == 1:
         return valid[0] + RANGE  # the other one may have rotted, and it may have been the newer
     return max(valid) if valid else None
+
+
+def remove_if_unreadable(disk: IDisk, path: str) -> None:
+    """Both slots lie in one page, so a bad sector takes both, and cannot be written in part.  Without the file a start
+    leaps, and makes a new one.  Blocking.  Raises DiskError."""
+    for _ in range(2):  # one error may be a passing one
+        try:
+            read_reserved(disk, path)
+            return
+        except DiskError as error:
+            if error.errno not in MEDIA_ERRORS:
+                raise
+    disk.unlink(path)
 
 
 def reserve(disk: IDisk, path: str, reserved: int) -> None:

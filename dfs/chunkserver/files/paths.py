@@ -2,12 +2,12 @@
 
 ::
 
-    DATA/identity                                    who this folder belongs to
+    DATA/identity, identity.copy                     who this folder belongs to
     DATA/lock                                        held by the one process that uses it
     DATA/numbers                                     the reservation of add and remove numbers
     DATA/index                                       a recent list of the replicas (dfs.chunkserver.files.saved_index)
     DATA/changed/                                    what has changed since then (dfs.chunkserver.files.markers)
-    DATA/founding                                    which cluster of the key it belongs to
+    DATA/founding, founding.copy                     which cluster of the key it belongs to
     DATA/scrub                                       how far the scrub has come
     DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)
     DATA/sync-failed.<boot>                          left by a failed sync; a start refuses until the next reboot

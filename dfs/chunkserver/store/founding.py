@@ -4,7 +4,7 @@ One key may have founded two clusters by mistake, where founders were given diff
 spoke to both would take orders from two sources of truth, so it stays with the first one it met: nodes of another
 founding refuse it in Hello, and it refuses them.
 
-The file ``founding`` in the data folder, written once, big endian::
+The file ``founding`` in the data folder, kept twice (see dfs.disk.small_files), big endian::
 
     offset size
        0     1   version, 1
@@ -22,7 +22,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.identity import explain
-from dfs.disk import failed_sync
+from dfs.disk import failed_sync, small_files
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DiskFailed, WrongCluster
@@ -35,23 +35,28 @@ HEAD = bytes([1]) + b"DFF"
 LENGTH = 24
 
 
+def _encode(founding: bytes) -> bytes:
+    return HEAD + founding + crc32c(HEAD + founding).to_bytes(4, "big")
+
+
+def _is_sound(content: bytes) -> bool:
+    return len(content) == LENGTH and content == _encode(content[4:20])
+
+
 def read_founding(disk: IDisk, root: str) -> bytes:
-    """16 bytes, b"" before the first registration.  Blocks.  Raises RefusedStart."""
+    """16 bytes, b"" before the first registration.  It mends a damaged copy.  Blocks.  Raises RefusedStart."""
     path = f"{root}/founding"
     try:
-        if not disk.exists(path):
+        if not small_files.exists(disk, path):
             return b""
-        file = disk.open(path, writable=False)
-        try:
-            content = file.pread(LENGTH + 1, 0)
-        finally:
-            file.close()
+        if not _is_sound(content := small_files.read_either(disk, path, _is_sound)):
+            raise RefusedStart(
+                f"{path} is damaged: check that --meta names this server's own cluster, then delete it and its copy"
+            )
+        with failed_sync.marked(disk, root):
+            small_files.mend(disk, path, content)
     except DiskError as error:
         raise RefusedStart(explain(root, error)) from error
-    if len(content) != LENGTH or content[:4] != HEAD or crc32c(content[:20]).to_bytes(4, "big") != content[20:]:
-        raise RefusedStart(
-            f"{path} is damaged: check that --meta names this server's own cluster, then delete the file"
-        )
     return content[4:20]
 
 
@@ -59,17 +64,8 @@ def write_founding(disk: IDisk, root: str, founding: bytes) -> None:
     """
     Write the founding id durably.  A failed sync keeps the folder from being started again.  Blocks.  Raises DiskError.
     """
-    body = HEAD + founding
     with failed_sync.marked(disk, root):
-        file = disk.open(f"{root}/founding.tmp", create=True)
-        try:
-            file.truncate(0)
-            file.pwrite([body + crc32c(body).to_bytes(4, "big")], 0)
-            file.sync()
-        finally:
-            file.close()
-        disk.rename(f"{root}/founding.tmp", f"{root}/founding")
-        disk.sync_folder(root)
+        small_files.write_both(disk, f"{root}/founding", _encode(founding))
 
 
 class Founding:

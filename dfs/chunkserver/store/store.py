@@ -22,6 +22,7 @@ from dfs.chunkserver.errors import RefusedStart, Unreadable
 from dfs.chunkserver.files import quarantine as quarantine_files
 from dfs.chunkserver.files import reader, startup
 from dfs.chunkserver.files.footer import Footer
+from dfs.chunkserver.files.numbers import remove_if_unreadable
 from dfs.chunkserver.files.paths import Layout, chunk_folders
 from dfs.chunkserver.files.quarantine import Quarantine
 from dfs.chunkserver.files.reader import WantedRange
@@ -106,6 +107,7 @@ class ChunkStore:
         disk = self.disk
         if doubt := await disk.run(failed_sync.reason_to_refuse, disk.files, disk.layout.root):
             raise RefusedStart(doubt)
+        await disk.run(remove_if_unreadable, disk.files, disk.layout.numbers)
         resumed = await self.saved.load()
         cleaned, set_aside, highest = resumed.cleaned, 0, 0
         if resumed.must_list:

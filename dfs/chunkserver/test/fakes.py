@@ -202,7 +202,7 @@ async def opened(
     runtime: Runtime, disk: IDisk, root: str, node: str = "chunk-1", rules: WriteRules = RULES
 ) -> ChunkStore:
     """A store on the folder, formatted if need be, open."""
-    fresh = not disk.exists(f"{root}/identity")
+    fresh = not disk.exists(f"{root}/identity.copy")
     store = store_on(runtime, disk, root, node, rules)
     await store.open(fresh)
     return store

@@ -87,12 +87,21 @@ class StoreFolderTests(SynchronousTestCase):
         self.assertEqual(self.content(), [])
 
     def test_damaged_marker(self) -> None:
-        """A damaged marker is an error, not a new store, and the folder can be tried again."""
+        """A marker with two damaged copies is an error, not a new store, and one sound copy is enough."""
         self.fill()
+        for name in ("STORE", "STORE.copy"):
+            flip(f"{self.path}/{name}", 20, 1)
+        self.assertRaises(StoreCorrupt, OpenedStore, "auto", self.path)
+        flip(f"{self.path}/STORE.copy", 20, 1)
+        self.assertEqual(len(self.content()), 200)
+
+    def test_outdated_copy(self) -> None:
+        """A copy that an earlier release has left behind at a switch does not make an opening remove the tables."""
+        self.fill()
+        os.rename(f"{self.path}/tables-000001", f"{self.path}/tables-000002")
         flip(f"{self.path}/STORE", 20, 1)
         self.assertRaises(StoreCorrupt, OpenedStore, "auto", self.path)
-        flip(f"{self.path}/STORE", 20, 1)
-        self.assertEqual(len(self.content()), 200)
+        self.assertIn("tables-000002", os.listdir(self.path))
 
     def test_switch(self) -> None:
         """A replacement comes into force with the switch; until then, and if it is abandoned, the former stays."""
@@ -106,10 +115,10 @@ class StoreFolderTests(SynchronousTestCase):
         place.begin().apply(Batch({b"abandoned": b""}))
         place.close()
         self.assertEqual(self.content(), [(b"new", b"1")])
-        self.assertEqual(sorted(os.listdir(self.path)), ["LOCK", "STORE", "tables-000002"])
+        self.assertEqual(sorted(os.listdir(self.path)), ["LOCK", "STORE", "STORE.copy", "tables-000002"])
         self.path += "-crashed"
         self.assertEqual(self.content(), pairs)
-        self.assertEqual(sorted(os.listdir(self.path)), ["LOCK", "STORE", "tables-000001"])
+        self.assertEqual(sorted(os.listdir(self.path)), ["LOCK", "STORE", "STORE.copy", "tables-000001"])
 
     def test_order_of_misuse(self) -> None:
         """A switch without a replacement and a replacement without a store are refused."""
@@ -203,5 +212,6 @@ class FoundingAgainTests(SynchronousTestCase):
                 disk.crash(Random(step))
             self.found(disk)
             disk.unlink("/data/tables/STORE")
+            disk.unlink("/data/tables/STORE.copy")
             self.assertRaises(MarkerLost, self.found, disk)
         self.assertGreater(step, 10)

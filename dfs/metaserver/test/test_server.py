@@ -414,6 +414,7 @@ class LifeTests(SynchronousTestCase):
         cluster.world.run_until(meta.server.stopService())
         disk = meta.host.disk
         disk.rename("/data/tables/STORE", "/data/STORE")
+        disk.unlink("/data/tables/STORE.copy")
         kept = disk.list_folder("/data/tables")
         meta.restart()
         self.assertRaises(StoreCorrupt, cluster.world.run_until, meta.server.ready)

@@ -34,7 +34,7 @@ class EncryptedServeTests(ServeCase):
                 self.assertFalse(secret in content, (path, secret))
 
     def test_keys(self):
-        """Nothing shows, a wrong or missing key changes nothing, and both the disk key and the cluster's key change."""
+        """Nothing shows, a wrong or missing key changes nothing, both keys change, and a damaged identity is mended."""
         disks = self.disks("a", "b")
         served = self.serve(1, disks, "--disk-key-file", "disk.key")
         self.assertEqual(served.errors.count("the files are lost"), 1)
@@ -49,6 +49,8 @@ class EncryptedServeTests(ServeCase):
             self.assertEqual((refused.returncode, b"disk key" in refused.stderr), (2, True), refused.stderr)
         self.assertEqual(self.files(disks), before)
 
+        for disk in disks:  # only the copy has the folder's key now
+            Path(disk, "chunks", "identity").write_bytes(b"damaged")
         self.run_dfs("disk-key", "rotate", self.key)
         served = self.serve(1, disks, "--disk-key-file", self.key)
         self.assertNotIn("the files are lost", served.errors)

@@ -31,7 +31,8 @@ class ForegroundTests(RealClusterCase):
         self.assertIn(f"AWS_ENDPOINT_URL={url}", printed)
         self.dfs("cluster", "down")
         self.assertTrue(is_free(int(url.rpartition(":")[2])))
-        Path(self.dir, "chunk-2", "data", "identity").write_bytes(b"")
+        for name in ("identity", "identity.copy"):
+            Path(self.dir, "chunk-2", "data", name).write_bytes(b"")
         self.assertIn("chunk-2 did not start", self.dfs("cluster", "up", code=1))
         self.assertIsNotNone(self.document("cluster", "status")["gateway"]["pid"])
         self.dfs("cluster", "down")

@@ -81,9 +81,10 @@ class EncryptionTests(SynchronousTestCase):
 
     def test_power_cut_in_a_change_of_key(self):
         """After a cut at any step the key file still opens the folder.  At the end only the new key does."""
-        for count in range(1, 30):
+        for count in range(1, 60):
             disk = encrypted_disk(ROOT)
-            before, former = self.key(disk, DISK_KEYS), disk.open(f"{ROOT}/identity")
+            before = self.key(disk, DISK_KEYS)
+            former = [disk.open(f"{ROOT}/{name}") for name in ("identity", "identity.copy")]
             found = identity.read(disk, ROOT)
             disk.crash_at(count)
             try:
@@ -93,7 +94,7 @@ class EncryptionTests(SynchronousTestCase):
                 self.assertEqual(self.key(disk, ROTATED), before)
                 continue
             disk.crash_at(None)
-            self.assertEqual((self.key(disk, NEW), any(former.pread(1000, 0))), (before, False))
+            self.assertEqual((self.key(disk, NEW), any(any(each.pread(1000, 0)) for each in former)), (before, False))
             self.assertRaises(RefusedStart, self.key, disk, DISK_KEYS)
             return
         self.fail("the change never ended")

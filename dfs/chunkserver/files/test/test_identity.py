@@ -85,6 +85,7 @@ class IdentityTests(SynchronousTestCase):
         """A folder with replicas, or files set aside, and no identity is refused and left as it is (S28)."""
         layout = formatted(self.disk, self.root)
         self.disk.unlink(f"{self.root}/identity")
+        self.disk.unlink(f"{self.root}/identity.copy")
         for path in (layout.path(REF), layout.set_aside("a", "corrupt", b"12345678")):
             self.disk.open(path, create=True).close()
             error = self.assertRaises(RefusedStart, open_folder, self.disk, self.root, "chunk-1", CLUSTER)

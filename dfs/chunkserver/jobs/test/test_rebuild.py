@@ -123,6 +123,7 @@ class RebuildingTests(SynchronousTestCase):
         """One that was never let in leaves nothing: it registers where it is told to."""
         self.belong_to(FORMER)
         self.host.disk.unlink(f"{DATA}/founding")
+        self.host.disk.unlink(f"{DATA}/founding.copy")
         self.host.kill()
         self.host.restart()
         self.cluster.world.run_until(self.cluster.start(1).ready)

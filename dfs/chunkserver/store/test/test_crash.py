@@ -384,7 +384,7 @@ class EncryptedCrashTests(CrashTests):
             with contextlib.suppress(SimulatedCrash):
                 encrypted_disk(ROOT, disk)
             disk.crash(Random(count))
-            if not disk.exists(f"{ROOT}/identity"):
+            if not disk.exists(f"{ROOT}/identity.copy"):
                 encrypted_disk(ROOT, disk)
             store = self.successResultOf(Deferred.fromCoroutine(opened(fake_runtime(), disk, ROOT)))
             self.assertEqual(store.numbers.last, 0)

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files.numbers import LEAP, SLOT, read_reserved
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import REF, RULES, blocks_of, content_of, keeping, put, sha256_of
+from dfs.chunkserver.test.fakes import REF, blocks_of, content_of, keeping, put, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
@@ -250,18 +250,17 @@ class NumberTests(StoreCase):
         self.assertGreaterEqual(self.reopened().numbers.as_of, leapt)
 
     def test_unreadable_numbers_are_not_written_over(self) -> None:
-        """An error of the moment while the numbers are read refuses the start; the reservation stays (S06)."""
+        """An error of the moment while the numbers are read does not end the reservation (S06)."""
         self.put()
         reserved = read_reserved(RealDisk(), self.layout.numbers)
+        errors = [DiskError(self.layout.numbers, "input/output error", errno.EIO)]
 
         def note(operation: str, path: str) -> None:
-            if operation == "pread" and path == self.layout.numbers:
-                raise DiskError(path, "input/output error", errno.EIO)
+            if operation == "pread" and path == self.layout.numbers and errors:
+                raise errors.pop()
 
         self.patch(self.disk, "note", note)
-        store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", RULES)
-        self.failureResultOf(Deferred.fromCoroutine(store.open()), DiskFailed)
-        self.assertEqual(read_reserved(RealDisk(), self.layout.numbers), reserved)
+        self.assertEqual((self.reopened().numbers.last, errors), (reserved, []))
 
     def test_as_of_during_a_write(self) -> None:
         """While an add is on its way to the disk, an inventory is as of a number below it (S06)."""

@@ -124,7 +124,7 @@ class LostTablesTests(ServeCase):
 
     def test_marker_is_gone(self):
         """Under `dfs serve` nobody is there to put it back (S82)."""
-        self.check_missing(1, lambda files: files.unlink(f"{FOLDER}/tables/STORE"))
+        self.check_missing(1, lambda files: [files.unlink(f"{FOLDER}/tables/STORE{end}") for end in ("", ".copy")])
 
     def with_stale_third(self):
         """It was away so long that the logs of the others cannot bring it up to date.  Those lose their tables."""
