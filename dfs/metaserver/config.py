@@ -70,7 +70,7 @@ class MetaConfig:
     lease: float = from_setting(options.LEASE)
     upload_ttl: float = from_setting(options.UPLOAD_TTL)
     keep_deleted: float = 0.0
-    trash_files: int = from_setting(options.TRASH_FILES)
+    trash_files: int | None = from_setting(options.TRASH_FILES)
     protect: bool = False  # a cluster that it founds refuses guests
     audit_size: int = from_setting(options.AUDIT_SIZE)
     audit_reads: bool = from_setting(options.AUDIT, true_for="all")

@@ -170,11 +170,11 @@ TRASH: Setting[float] = Setting(
     "How long deleted and replaced files can be restored with dfs trash; at least DFS_READ_GRACE.",
     "seconds",
 )
-TRASH_FILES: Setting[int] = Setting(
+TRASH_FILES: Setting[int | None] = Setting(
     "DFS_TRASH_FILES",
-    count(1, 10**9),
-    "50000",
-    "Most files in the trash; beyond it the oldest are purged, but none in its first ten minutes.",
+    or_none(count(1, 10**9)),
+    "",
+    "Most files in the trash; beyond it the oldest end after ten minutes. By default only the room limits it.",
 )
 LEASE: Setting[float] = Setting(
     "DFS_LEASE",

@@ -18,12 +18,10 @@ from dfs.cli.output import print_error, printable
 from dfs.client.api import Client
 from dfs.client.errors import BadTime, DFSError, HistoryGone, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
+from dfs.client.health.words import trash_warning
 from dfs.client.times import show_time
-from dfs.disk.marks import Fullness
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
-from dfs.protocol.redundancy import DEFAULT_COPIES
-from dfs.protocol.values import NodeState
 
 TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
 
@@ -106,14 +104,11 @@ def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str
     return shlex.join(["dfs", "undo", *([*words, "--", name] if name.startswith("-") else [name or "/", *words])])
 
 
-async def may_trash_end(client: Client) -> bool:
-    """Whether fewer disks have room than a new file has copies at first.  The trash then ends early."""
+async def undo_warning(client: Client) -> str:
+    """Why the trash may not keep what was deleted for its time, or ""."""
     with suppress(DFSError):  # the answer only adds a warning
-        alive = [node for node in await client.operator.nodes() if node.state is NodeState.ALIVE]
-        if short := sum(node.fullness >= Fullness.YIELDING for node in alive):
-            policy = (await client.folders.redundancy("")).policy
-            return len(alive) - short < (policy.scheme.written_copies if policy else DEFAULT_COPIES)
-    return False
+        return trash_warning((await client.monitor.overview()).trash)
+    return ""
 
 
 @asynccontextmanager
@@ -122,21 +117,22 @@ async def undoable(client: Client, options: argparse.Namespace, name: str, tally
     moment = None
     with suppress(DFSError):  # a user may delete without the right to read it
         moment = await client.history.moment(name)
-    may_end = moment is not None and await may_trash_end(client)
+    warning = await undo_warning(client) if moment else ""  # an interrupted command cannot wait for an answer
     try:
         yield
     except BaseException:
         if moment and (tally.counts["files"] or tally.counts[DELETED]) and not options.json:
             print(f"dfs: to undo what was done: {printable(undo_line(options, name, moment))}", file=sys.stderr)
-            if may_end:
-                warn_of_short_undo(options.json)
+            warn_of_short_undo(warning, options.json)
         raise
     if moment and (tally.counts["files"] or tally.counts[DELETED]):
         with suppress(DFSError):  # the change is done, whether or not the way back is known
+            trash = (await client.monitor.overview()).trash
             try:
                 await client.at(moment).folders.exists(name)
-            except HistoryGone:  # the cluster keeps no trash, or full disks have begun to end it
-                if may_end or await may_trash_end(client):
-                    tally.undo, tally.is_undo_partial = undo_line(options, name, moment, "--partial"), True
+            except HistoryGone:  # the cluster keeps no trash, or it has begun to end early
+                if trash.cut or trash.threat is not None:
+                    tally.undo = undo_line(options, name, moment, "--partial")
+                    tally.undo_warning = "the trash ends early, and may have erased some of the former files already"
             else:
-                tally.undo, tally.may_undo_end = undo_line(options, name, moment), may_end
+                tally.undo, tally.undo_warning = undo_line(options, name, moment), trash_warning(trash)

@@ -29,10 +29,10 @@ DELETED = "deleted"
 GO_ON = "run the same command again with --skip-same to continue"
 
 
-def warn_of_short_undo(as_json: bool) -> None:
-    """Follows a line that undoes a change, if the trash ends early."""
-    message = "the disks are nearly full, so the trash may erase the former files within seconds"
-    print_error(0, message, "undo it at once if it was a mistake", as_json)
+def warn_of_short_undo(warning: str, as_json: bool) -> None:
+    """Follows a line that undoes a change.  ``warning`` is "" unless the trash ends early."""
+    if warning:
+        print_error(0, warning, "undo it at once if it was a mistake", as_json)
 
 
 class Tally:
@@ -47,8 +47,7 @@ class Tally:
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
         self.undo = ""  # the command that undoes it
-        self.may_undo_end = False  # that command may soon stop working
-        self.is_undo_partial = False  # some of what it would restore may have ended already
+        self.undo_warning = ""  # why that command may not restore all
         self._moved = 0
         self._hint = ""
         self._as_json, self._bar = as_json, bar
@@ -110,11 +109,7 @@ class Tally:
                 print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
             if self.undo:
                 print(f"  to undo this: {printable(self.undo)}")
-        if self.may_undo_end:
-            warn_of_short_undo(self._as_json)
-        elif self.is_undo_partial:
-            message = "the disks are nearly full, so the trash may have erased some of the former files already"
-            print_error(0, message, "if it was a mistake, undo it at once to get back what is left", self._as_json)
+        warn_of_short_undo(self.undo_warning, self._as_json)
         return self.code()
 
     def code(self) -> int:

@@ -10,15 +10,18 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
-from dfs.cli.output import count, print_json, printable, table
+from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import under
+from dfs.client.health.words import trash_warning
 from dfs.protocol.messages import TrashedFile
+from dfs.protocol.messages.space import SPARED_MS
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
 EMPTY = "the trash has no file for you to restore"
+ROW = "{:<20}  {:<10}  {:<12}  {}"  # fixed widths, so that no row waits for the others
 
 
 async def trash(client: Client, options: argparse.Namespace) -> int:
@@ -38,18 +41,23 @@ async def trash(client: Client, options: argparse.Namespace) -> int:
 
 async def show(client: Client, as_json: bool) -> int:
     """One line a file, those whose time ends first foremost."""
-    now = await client.cluster_time_ms()
-    rows: list[tuple[str, ...]] = [("file id", "size", "kept for", "name")]
+    now, overview, shown = await client.cluster_time_ms(), await client.monitor.overview(), 0
+    warning = trash_warning(overview.trash)
     async for each in client.trash():
-        left = max(0.0, (each.ends_ms - now) / 1000)
+        sooner_ms = overview.keep_ms - SPARED_MS if shown < overview.trash.surplus else 0
+        info, left = each.info, max(0.0, (each.ends_ms - sooner_ms - now) / 1000)
         if as_json:
-            info = each.info
-            print_json({"name": info.name, "file_id": info.file_id, "size": info.size, "seconds_left": left})
+            fields = {"name": info.name, "file_id": info.file_id, "size": info.size, "seconds_left": left}
+            print_json(fields | {"may_end_early": bool(warning)})
         else:
-            name = printable(each.info.name)
-            rows.append((str(each.info.file_id), format_size(each.info.size), format_duration(left), name))
-    if not as_json:
-        print(table(rows) if len(rows) > 1 else EMPTY)
+            if not shown:
+                print(ROW.format("file id", "size", "at most" if warning else "kept for", "name"))
+            print(ROW.format(info.file_id, format_size(info.size), format_duration(left), printable(info.name)))
+        shown += 1
+    if shown and warning:
+        print_error(0, warning, "restore what you need now", as_json)
+    elif not (shown or as_json):
+        print(EMPTY)
     return 0
 
 

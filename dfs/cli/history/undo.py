@@ -10,7 +10,7 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
-from dfs.cli.files.past import TIMES, find_moment, may_trash_end, partial_flag, scope_of, undo_line
+from dfs.cli.files.past import TIMES, find_moment, partial_flag, scope_of, undo_line, undo_warning
 from dfs.cli.files.tally import Tally, warn_of_short_undo
 from dfs.cli.history.shared import report
 from dfs.cli.output import Bar, count, print_json, printable
@@ -129,8 +129,8 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     bar.end()
     kept += result.kept
     back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None
-    if back and await may_trash_end(client):
-        warn_of_short_undo(options.json)
+    if back:
+        warn_of_short_undo(await undo_warning(client), options.json)
     if options.json:
         sums = {"restored": result.restored, "deleted": result.deleted, "kept": kept, "failed": len(result.failed)}
         print_json({**sums, "settings": list(result.folders), "complete": moment.is_exact, "undo": back})

@@ -130,7 +130,7 @@ class UndoTests(HistoryCase):
             node.host.disk.fill(MARKS.trash)
         self.wait(3)
         undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
-        self.assertIn("the trash may have erased some of the former files already", self.err)
+        self.assertIn("may have erased some of the former files already", self.err)
         self.dfs(f"{undo} --yes")
         self.assertEqual(self.contents(), {"p/a": b"a", "p/ab": b"ab"})
 

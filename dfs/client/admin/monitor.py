@@ -50,7 +50,6 @@ from dfs.protocol.messages import (
     Trends,
     Usage,
 )
-from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline
@@ -97,7 +96,7 @@ async def gather_facts(
     if look.redundancy is None:  # the leader is new or slow, and each further question might take its whole time
         address = None
     safety, trends = await optional(GetSafety(counts, replication or 0), Safety), await optional(GetTrends(), Trends)
-    overview = await optional(GetOverview(), Overview) if layout.in_state(NodeState.SUSPECT) else None
+    overview = await optional(GetOverview(), Overview)
     is_tight = any(disk.is_nearly_full for disk in layout.disks)
     space = await optional(GetSpace(), SpaceUse) if counts or is_tight else None
     targets = await optional(GetNotifications(test=False), Notifications) if look.coding else None
@@ -114,6 +113,7 @@ async def gather_facts(
         coding=look.coding,
         safety=safety,
         space=space,
+        trash=overview.trash if overview else None,
         backups=await optional(GetBackups(), Backups),
         dead_in_ms=overview.dead_in_ms if overview else None,
         samples=trends.space if trends else (),

@@ -22,7 +22,7 @@ from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
-from dfs.protocol.messages.space import Remedy
+from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import is_metadata_disk
@@ -99,6 +99,19 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
             return Advice(f"Move or remove {what}", joined(HANDS_OFF, holders)), add_disk(layout, "Or add a disk.")
         return add, Advice(f"Or move or remove {what}", HANDS_OFF)
     return add, Advice("Or delete files. This shows the largest folders.", HANDS_OFF, (("dfs", "du"),))
+
+
+def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
+    """What makes the trash keep its files for their time."""
+    if cause is TrashCause.SETTING:
+        text = "Restore what you need now. To keep more, raise or unset DFS_TRASH_FILES on all machines, and restart."
+        return (Advice(text),)
+    if cause is TrashCause.TABLES:
+        text = "Restore what you need now. To keep more, make room on the disks that hold the metadata."
+        return (Advice(text, "Tables in semidbm need another DFS_STORE instead."),)
+    if any(disk.is_nearly_full and disk.is_working for disk in facts.layout.disks):
+        return make_room(facts)
+    return (Advice("Check whether you miss a file.", "The disks have room again. This is shown for a day at most."),)
 
 
 def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:

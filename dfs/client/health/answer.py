@@ -11,7 +11,7 @@ from attrs import frozen
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import joined
 from dfs.client.results import MirrorStatus
-from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse
+from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse, TrashState
 from dfs.protocol.redundancy import Scheme
 
 STARTS = ("serve", "cluster")
@@ -163,6 +163,7 @@ class Health:
     :ivar census: all chunks, by how safe they are.
     :ivar healing: the pieces that are missing, and how fast they are made.
     :ivar backups: of the metadata, with the age of the newest.
+    :ivar trash: whether it keeps deleted files for their time.
     """
 
     verdict: Verdict
@@ -183,6 +184,7 @@ class Health:
     space: SpaceUse | None = None
     mirrors: tuple[MirrorStatus, ...] = ()
     backups: Backups | None = None
+    trash: TrashState | None = None
 
     @property
     def counted_ago(self) -> float:

@@ -37,6 +37,7 @@ class Facts:
     coding: m.Coding | None = None
     safety: m.Safety | None = None
     space: m.SpaceUse | None = None
+    trash: m.TrashState | None = None
     backups: m.Backups | None = None
     dead_in_ms: int | None = None
     samples: tuple[m.SpaceSample, ...] = ()

@@ -37,6 +37,7 @@ def judge(facts: Facts) -> Health:
         census=facts.census,
         healing=facts.healing,
         space=facts.space,
+        trash=facts.trash,
         mirrors=facts.mirrors,
         backups=facts.backups,
     )

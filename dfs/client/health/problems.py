@@ -15,14 +15,19 @@ from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
-from dfs.client.health.words import DAY, HOUR, count, joined, listed, rounded, sentence_of
+from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, trash_warning
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import Alarm, Remedy
+from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
+FOR_CAUSE = {
+    TrashCause.DISKS: "for lack of space on the disks",
+    TrashCause.TABLES: "for lack of room for the metadata",
+    TrashCause.SETTING: "because of DFS_TRASH_FILES",
+}
 NOT_SERVED = "No file can be read or stored."
 
 
@@ -260,12 +265,19 @@ class _Finder:
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
 
     def _trash(self) -> Iterator[Problem]:
-        space, layout = self._facts.space, self._layout
-        has_ended = space is not None and space.trash_ended_ms is not None and space.trash_ended_ms < 1000 * DAY
-        if has_ended and any(disk.is_nearly_full and disk.is_working for disk in layout.disks):
-            summary = "The trash ends early, because the disks need its space."
-            effect = "Deleted and replaced files may be gone before their time."
-            yield Problem(Kind.TRASH, "", Tone.DOUBT, summary, effect, advice.make_room(self._facts))
+        """Disks that only threaten the trash are the problem FULL."""
+        if (trash := self._facts.trash) is None:
+            return
+        ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
+        if trash.threat is not None and (trash.cut or trash.threat is not TrashCause.DISKS):
+            cause, summary = trash.threat, "The trash ends early"
+            effect = joined(ended, sentence_of(trash_warning(trash)))
+        elif trash.cut:
+            cause, summary, effect = trash.cut.cause, "The trash has ended early", ended
+        else:
+            return
+        todo = advice.keep_trash(self._facts, cause)
+        yield Problem(Kind.TRASH, "", Tone.DOUBT, f"{summary}, {FOR_CAUSE[cause]}.", effect, todo)
 
     # ---- the rest
 

@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Iterable, Sequence
 
+from dfs.protocol.messages.space import TrashCause, TrashState
 from dfs.protocol.redundancy import Scheme
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
@@ -70,3 +71,16 @@ def rounded(seconds: float) -> str:
 
 def scheme_name(scheme: Scheme) -> str:
     return f"the erasure code {scheme}" if scheme.is_coded else str(scheme)
+
+
+def trash_warning(trash: TrashState) -> str:
+    """What corrects a promise that deleted files can be restored, or "" if the promise holds."""
+    if trash.threat is None:
+        return ""
+    if trash.threat is TrashCause.DISKS:
+        return "the disks are nearly full, so the trash may erase the former files within seconds"
+    why = "DFS_TRASH_FILES allows" if trash.threat is TrashCause.SETTING else "the metadata has room for"
+    return (
+        f"{why} {count(trash.limit or 0, 'file')} in the trash, "
+        f"so the oldest {trash.surplus:,} will be erased ten minutes after their deletion"
+    )

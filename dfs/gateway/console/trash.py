@@ -19,6 +19,7 @@ from attrs import define, frozen
 from dfs.client.api import Client
 from dfs.client.concurrency import gather, pause
 from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.health.words import sentence_of, trash_warning
 from dfs.client.undo import Difference
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
@@ -273,7 +274,11 @@ async def restore(call: Call) -> None:
 
 
 async def retention(call: Call) -> Document:
-    return {"keep_ms": (await call.fs.monitor.overview()).keep_ms}
+    """How long the trash keeps files, how many more it takes if it has a limit, and why it may not keep them."""
+    overview = await call.fs.monitor.overview()
+    trash = overview.trash
+    room = None if trash.limit is None else max(0, trash.limit - trash.files)
+    return {"keep_ms": overview.keep_ms, "room": room, "warning": sentence_of(trash_warning(trash))}
 
 
 async def timeline(call: Call) -> Document:

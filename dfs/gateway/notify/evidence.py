@@ -12,7 +12,6 @@ from attrs import frozen
 
 from dfs.client.health import Health, ProblemKind
 from dfs.client.health.layout import Disk, Starter, host_of
-from dfs.client.health.words import DAY
 from dfs.disk.probe import DiskState
 
 OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
@@ -23,13 +22,11 @@ class Absent:
     """A problem that was told, and that Health does not list now.
 
     :ivar disks: the names of those that it was about.  None after a restart, which forgets them.
-    :ivar seconds: since it was last listed, or since the restart.
     """
 
     kind: str
     subject: str
     disks: Collection[str] | None
-    seconds: float
 
 
 @frozen
@@ -68,7 +65,7 @@ class Evidence:
             case ProblemKind.FULL:
                 return _has_room(health, problem)
             case ProblemKind.TRASH:
-                return _keeps_trash(health, problem)
+                return health.trash is not None
             case ProblemKind.HEALING | ProblemKind.CONVERSION:
                 is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
                 return not is_hidden and health.healing is not None and not health.healing.chunks
@@ -111,11 +108,3 @@ def _server_answers(health: Health, name: str) -> bool:
 def _has_room(health: Health, problem: Absent) -> bool:
     disks = (disk for disk in health.layout.disks if problem.disks is None or disk.name in problem.disks)
     return health.can_upload is not False and all(map(_is_sound, disks))
-
-
-def _keeps_trash(health: Health, problem: Absent) -> bool:
-    """The problem lasts for a day after the trash last ended early, and a new leader does not know when that was."""
-    ended_ms = health.space.trash_ended_ms if health.space else None
-    if (problem.seconds if ended_ms is None else ended_ms / 1000) >= DAY:
-        return True
-    return all(_is_sound(disk) and not disk.is_nearly_full for disk in health.layout.disks)

@@ -41,13 +41,11 @@ def _ended(problem: Problem) -> Notice:
 @define
 class _Absence:
     """
-    Tracks for how long a problem has been absent.
+    A problem that is not listed any more.
 
-    :ivar since: when the problem was last listed.
     :ivar ended: since when it is known to have ended.
     """
 
-    since: float
     ended: float | None = None
 
     def is_settled(self, has_ended: bool, now: float) -> bool:
@@ -71,7 +69,7 @@ class _Watched:
 
     def see(self, problem: Problem, now: float) -> bool:
         """Record that the problem is present.  Returns whether a notice is due now."""
-        self.latest, self.absence = problem, _Absence(now)
+        self.latest, self.absence = problem, _Absence()
         is_grave = problem.tone is Tone.MISSING
         if self.told is not None and not (is_grave and now >= self.worse_is_news):
             self.news_since = None
@@ -92,9 +90,9 @@ class Problems:
         self._watched: dict[tuple[ProblemKind, str], _Watched] = {}
         self._inherited: dict[Notice, _Absence] = {}
 
-    def inherit(self, all_clears: Iterable[Notice], now: float) -> None:
+    def inherit(self, all_clears: Iterable[Notice]) -> None:
         """Take over what the gateway owed before its restart, or what the former sender owed."""
-        self._inherited |= {notice: _Absence(now) for notice in all_clears}
+        self._inherited |= {notice: _Absence() for notice in all_clears}
 
     def owed(self) -> list[Notice]:
         """The all-clears of all that was told and has not ended."""
@@ -114,12 +112,12 @@ class Problems:
         present = {(problem.kind, problem.subject): problem for problem in problems}
         notices = []
         for key, problem in present.items():
-            if self._watched.setdefault(key, _Watched(problem, _Absence(now))).see(problem, now):
+            if self._watched.setdefault(key, _Watched(problem, _Absence())).see(problem, now):
                 notices.append(_began(problem))
         for key in [key for key in self._watched if key not in present]:
             watched = self._watched[key]
             watched.news_since = None
-            absent = Absent(*key, watched.latest.disks, now - watched.absence.since)
+            absent = Absent(*key, watched.latest.disks)
             if watched.told is None:
                 del self._watched[key]
             elif watched.absence.is_settled(evidence.has_ended(absent), now):
@@ -132,11 +130,11 @@ class Problems:
         watched, ended = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}, []
         for notice, absence in list(self._inherited.items()):
             again = watched.get((notice.kind, notice.subject))
-            absent = Absent(notice.kind, notice.subject, None, now - absence.since)
+            absent = Absent(notice.kind, notice.subject, None)
             if again and again.told:
                 del self._inherited[notice]
             elif again:
-                self._inherited[notice] = _Absence(now)
+                self._inherited[notice] = _Absence()
             elif absence.is_settled(evidence.has_ended(absent), now):
                 del self._inherited[notice]
                 ended.append(notice)

@@ -89,7 +89,7 @@ class Notifier:
         with suppress(CancelledError):
             await pause(self._reactor, INTERVAL)
             owed = await self._all_clears.load(self._services.login.cluster, self._name)
-            self._problems.inherit(owed, self._reactor.seconds())
+            self._problems.inherit(owed)
             while self._running is not None:
                 try:
                     await self._round()
@@ -144,7 +144,7 @@ class Notifier:
         self._has_heard_leader = True
         self._is_sender = self._tells_outage = answer.sender == self._name
         if self._is_sender:
-            self._problems.inherit(self._owed_by_sender, self._reactor.seconds())
+            self._problems.inherit(self._owed_by_sender)
         self._owed_by_sender = [] if self._is_sender else from_shared(answer.owed)
         self._set_targets(answer)
         if not self._is_sender:

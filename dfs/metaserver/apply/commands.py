@@ -568,10 +568,14 @@ class SetTrashTime:
 
 @frozen
 class PurgeTrash:
-    """Purge files from the trash.  ``early``: a disk runs short, so those whose time is not over end too."""
+    """Purge files from the trash.  ``early``: those whose time is not over end too.
+
+    :ivar cause: why they do, if no person has asked for it.  It is recorded for the owner.
+    """
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_COMMITS)]
     early: bool
+    cause: Annotated[messages.TrashCause | None, Since(7)] = None
 
 
 @frozen

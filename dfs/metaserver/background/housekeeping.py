@@ -12,15 +12,16 @@ from dfs.metaserver.apply.commands import (
     SetTrashTime,
 )
 from dfs.metaserver.background.clock import set_clock
+from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
 from dfs.protocol.messages import Done, RecordSpace
+from dfs.protocol.messages.space import SPARED_MS
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
 JUST_WRITTEN_MS = 5_000
-SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
 
 
 async def expire_uploads(leader: Leader) -> bool:
@@ -70,8 +71,8 @@ async def close_ranges(leader: Leader) -> bool:
 
 async def purge_trash(leader: Leader) -> bool:
     """
-    Purge the deleted files whose time in the trash is over.  Lists of extents that no file shows any more are taken
-    apart.
+    Purge the deleted files whose time in the trash is over, and those beyond its limit.  Lists of extents that no file
+    shows any more are taken apart.
     """
     services = leader.services
     head = await leader.head.look()
@@ -83,13 +84,15 @@ async def purge_trash(leader: Leader) -> bool:
     lists = await services.database.look(queries.ended_lists, MAX_LISTS)
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
+    limit = trash.limit(leader, head)
     if not head.waiting + head.stand_ins or not leader.active:
         return bool(lists)
     files = await services.database.look(queries.next_in_trash, MAX_ENDED)
     due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
-    surplus = files[len(due) : max(0, head.waiting + head.stand_ins - services.config.trash_files)]
-    if early := tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms):
-        await services.database.propose(PurgeTrash(early, True), Changed)
+    surplus = files[len(due) : max(0, head.waiting + head.stand_ins - limit.files)] if limit else []
+    early = tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms)
+    if limit and early:
+        await trash.end_early(leader, early, limit.cause)
     if due and leader.active:
         await services.database.propose(PurgeTrash(due, False), Changed)
     return bool(lists) or len(due) + len(early) == MAX_ENDED

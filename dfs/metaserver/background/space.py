@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from twisted.logger import Logger
 
-from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import PurgeTrash
+from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import Margins
 from dfs.metaserver.tables import queries, space
+from dfs.protocol.messages import TrashCause
 
 _log = Logger()
 
@@ -57,7 +57,7 @@ async def _end_early(leader: Leader, missing: int) -> None:
                 missing -= 0 if file.past.is_stand_in else file.size * file.replication
         if not ended or not leader.active:
             break
-        count += (await database.propose(PurgeTrash(tuple(ended), True), Changed)).count
+        count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
         now = leader.services.seconds()
         leader.returning.trash_ended, leader.returning.trash_waits_since = now, None
         leader.returning.expect(now)

@@ -45,10 +45,11 @@ class DiskSpace:
 
     :ivar tables: the length of the tables, as last measured.
     :ivar is_short: whether a quarter of this member's part is gone, with the reserve counted in, or its log waits.
+    :ivar is_tight: whether it is short, or will be if the tables go on growing.
     """
 
     def __init__(self, config: MetaConfig, runtime: Runtime, disk: IDisk, alarms: Alarms) -> None:
-        self.node, self.tables, self.is_short = config.node, 0, False
+        self.node, self.tables, self.is_short, self.is_tight = config.node, 0, False, False
         self._disk, self._folder, self._alarms = disk, config.folder, alarms
         self._marks: MarksOf = config.marks
         self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
@@ -113,6 +114,7 @@ class DiskSpace:
         part = self._marks(space.total, self.tables).member
         is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
         self.is_short = is_bare or self._raft.is_full or own < (part if self.is_short else part * 3 // 4)
+        self.is_tight = self.is_short or own < part * 5 // 4
         if self.is_short:
             sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
@@ -204,6 +206,11 @@ class ClusterDiskSpace:
         short = [member for member, found in self._answers.items() if found and found.is_short]
         short += [self._own.node] if self._own.is_short else []
         self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
+
+    def is_tight(self) -> bool:
+        """Whether the tables should stop growing, for the sake of a member that the majority needs."""
+        tight = sum(found.is_tight for found in self._answers.values() if found)
+        return self._leaves_no_majority(tight + self._own.is_tight)
 
     def is_exhausted(self) -> bool:
         """

@@ -13,6 +13,7 @@
     conversions.py    chunks that wait for another scheme, and their jobs
     census.py         what the stored chunks survive
     space.py          whether space is on its way back
+    trash.py          why the trash ends early, and what the owner is told
     activity.py       what healing did, for the log of events
     periodic.py       how a periodic job runs
 """

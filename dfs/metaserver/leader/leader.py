@@ -46,7 +46,7 @@ from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions, expiry, queries, walks
+from dfs.metaserver.tables import conversions, expiry, queries, schema, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder, UnusedFolder
@@ -83,6 +83,7 @@ class Leader:
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar unused_folders: by host, when its `dfs serve` last reported, and the folders that it cannot use.
     :ivar space_samples: those of the used space that are not in the tables yet.
+    :ivar most_files: with and without a name, while the tables have no room to grow.
     :ivar periodic: its periodic jobs by name.
     """
 
@@ -115,11 +116,13 @@ class Leader:
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
         self.returning = ReturningSpace()
+        self.most_files: int | None = None
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
         self.expiry = Cached(services.database, expiry.agenda)
+        self.trash_cut = Cached(services.database, schema.TRASH_CUT.get)
         self.head = PresentHead(services)
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members

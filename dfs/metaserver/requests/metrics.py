@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.metaserver.cluster.traffic import Traffic
+from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
@@ -124,6 +125,7 @@ class MetricsRequests:
     async def overview(self, _: GetOverview) -> Overview:
         leader, services = self._leading(), self._services
         head = await services.database.look(lambda _: services.machine.head)
+        trash_state = await trash.state(leader, head)
         leader.check()
         roster, now = services.roster, services.seconds()
         nodes = {number: entry.record for number in roster.numbers() if (entry := roster.entry(number))}
@@ -138,4 +140,5 @@ class MetricsRequests:
             ),
             dead_in_ms=max(0, int(1000 * (min(heard) + services.config.dead_after - now))) if heard else None,
             keep_ms=head.keep_ms,
+            trash=trash_state,
         )

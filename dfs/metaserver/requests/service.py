@@ -170,7 +170,8 @@ class MetaService:
 
     async def room(self, request: m.GetRoom) -> m.RoomFound:
         space, growth = self.services.disk_space, self.services.growth
-        return m.RoomFound(space.is_short, self.services.own_disk.info, space.is_exhausted, growth.has_turn)
+        disk = self.services.own_disk.info
+        return m.RoomFound(space.is_short, disk, space.is_exhausted, growth.has_turn, space.is_tight)
 
     # ---- IService
 

@@ -11,6 +11,7 @@ from dfs.protocol.messages.history import Change
 from dfs.protocol.messages.mirrors import Mirror
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import DiskLabel
+from dfs.protocol.messages.space import TrashCut
 from dfs.protocol.redundancy import FIRST_SHARD
 
 HEAD = Table(b"M", "", r.Head)
@@ -20,6 +21,7 @@ NAMES = Table(b"N", "n", NameRow, NameCodec)  # name: the file that has it
 COPIED = Table(b"n", "", bytes)  # the last name whose row was given a copy of its file, or ALL_COUNTED
 FILES = Table(b"F", "Q", r.FileRecord)  # file id
 WAITING = Table(b"W", "QQ", bytes)  # ends_ms, file id: files that lost their name and can still be read
+TRASH_CUT = Table(b"-", "", TrashCut)
 GARBAGE = Table(b"G", "Q", r.GarbageRecord)  # file id: it has ended, and its chunks are still there
 UPLOADS = Table(b"U", "Q", r.UploadRecord)  # file id
 OPEN_RANGES = Table(b"go", "Q", r.RangeRecord)  # the first of the reserved ids

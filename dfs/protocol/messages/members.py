@@ -56,6 +56,7 @@ class RoomFound:
     disk: Annotated[DiskInfo | None, Since(5)] = None
     is_exhausted: Annotated[bool, Since(6)] = False
     is_converting: Annotated[bool, Since(6)] = False
+    is_tight: Annotated[bool, Since(7)] = False
 
 
 @record

@@ -7,6 +7,7 @@ from typing import Annotated
 from dfs.codec.fields import U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Outage
+from dfs.protocol.messages.space import TrashState
 from dfs.protocol.values import NodeName
 
 BOUNDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0)
@@ -126,3 +127,4 @@ class Overview:
     routes: Annotated[tuple[CopyRoute, ...], AtMost(MAX_ROUTES)]
     dead_in_ms: U64 | None
     keep_ms: U64
+    trash: Annotated[TrashState, Since(7)] = TrashState()

@@ -14,6 +14,7 @@ from dfs.runtime.units import format_size
 
 MAX_FILLED = 64
 FILLED_IN_A_HINT = 4
+SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
 
 
 class Remedy(enum.IntEnum):
@@ -27,6 +28,45 @@ class Remedy(enum.IntEnum):
     REMOVE_OTHER_FILES = 5
     ASK_ADMIN = 6  # the reader may not take the step, and perhaps may not see its folder
     FREE_MEMBER = 7  # a metadata member lacks space that no deleted file would give it
+
+
+class TrashCause(enum.IntEnum):
+    """Why deleted files end before their time."""
+
+    DISKS = 0  # uploads or healing need their space
+    TABLES = 1  # the metadata has no room for more records
+    SETTING = 2  # DFS_TRASH_FILES
+
+
+@record
+class TrashCut:
+    """So many ``files`` of the trash have ended early, the last of them for this ``cause``.  That is reported until the
+    cluster time ``until_ms``: for a day, or until their time would have been over anyway."""
+
+    cause: TrashCause
+    files: U64
+    until_ms: U64
+
+
+@record
+class TrashState:
+    """Whether the trash keeps its files for their time.
+
+    :ivar files: that it holds, with the former names of renamed and restored files.
+    :ivar limit: the most that it may hold now, if there is a limit.
+    :ivar threat: why some of them are about to end early.
+    :ivar cut: what has ended early of late.
+    """
+
+    files: U64 = 0
+    limit: U64 | None = None
+    threat: TrashCause | None = None
+    cut: TrashCut | None = None
+
+    @property
+    def surplus(self) -> int:
+        """How many of the oldest files end once they have been in the trash for SPARED_MS."""
+        return 0 if self.limit is None else max(0, self.files - self.limit)
 
 
 @record
@@ -54,7 +94,7 @@ class SpaceUse:
     :ivar place: the top folder of the remedy.
     :ivar is_returning: space is on its way back, so uploads wait for it.
     :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
-        happened under this leader.
+        happened under this leader.  Clients of 0.4.0 and earlier read it in place of TrashState.
     :ivar may_be_locked: locks may keep what the remedy would free.  Such a remedy is named only if there is no other.
     :ivar filled: where the remedy is to remove the files of other programs.
     """

@@ -37,7 +37,7 @@ class ResolveTests(SynchronousTestCase):
                 "DFS_UPLOAD_TTL": 86400.0,
                 "DFS_READ_GRACE": 600.0,
                 "DFS_TRASH": 0.0,
-                "DFS_TRASH_FILES": 50_000,
+                "DFS_TRASH_FILES": None,
                 "DFS_DISK_KEY_FILE": "",
                 "DFS_DISK_IS_ENCRYPTED": "no",
                 "DFS_PROBE_INTERVAL": 5.0,

@@ -92,6 +92,7 @@ class ClusterSettings:
     quarantine: float = 30.0
     segments: bool = True
     keep_deleted: float = 0.0
+    trash_files: int | None = None
     encrypted: bool = False
     disks: int = 1
     shares_disks: bool = False
@@ -360,6 +361,7 @@ class SimulatedCluster:
                 large_chunk=settings.large_chunk,
                 upload_ttl=settings.upload_ttl,
                 keep_deleted=settings.keep_deleted,
+                trash_files=settings.trash_files,
                 settle_after=settings.settle_after,
                 move_rate=settings.move_rate,
                 tick=settings.tick,

@@ -8,7 +8,7 @@ from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.disk.probe import DiskState
 from dfs.metaserver.tables.census import Place, margin
-from dfs.protocol.messages import Census, ChunkGroup, Redundancy, Safety
+from dfs.protocol.messages import Census, ChunkGroup, Redundancy, Safety, TrashState
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
@@ -47,6 +47,7 @@ def facts(*states, hosts="abcd", drives="123456", seats=(0, 1, 2), silent=(), fi
     healing = evolve(QUIET, **{key: more.pop(key) for key in list(more) if hasattr(QUIET, key)})
     safety = Safety(scheme, scheme.written_copies // 2 + 1, None if files is None else census(disks, files))
     usual = {"leader": "m", "files": len(files or ()), "bytes": 100, "healing": healing, "safety": safety}
+    usual["trash"] = TrashState()
     return Facts(Layout(tuple(disks), tuple(members), starter), **usual | more)
 
 

@@ -11,7 +11,7 @@ from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind, SpaceSample
-from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse
+from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING, Scheme
 
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
@@ -315,14 +315,17 @@ class RoomTests(SynchronousTestCase):
             self.assertIn(said, problem.advice[-1].text)
 
     def test_trash(self):
-        """A trash that has ended early is a problem for a day, unless there is room again."""
-        for state, hours, kinds in (
-            ("nearly full", 1, ["full", "trash"]),
-            ("nearly full", 25, ["full"]),
-            ("alive", 1, []),
+        """A trash that has ended early is a problem, also with room.  A limit is one before it erases anything."""
+        disks, cut = TrashCause.DISKS, TrashCut(TrashCause.DISKS, 3, 1)
+        for state, trash, kinds in (
+            ("nearly full", TrashState(threat=disks, cut=cut), ["full", "trash"]),
+            ("nearly full", TrashState(threat=disks), ["full"]),
+            ("alive", TrashState(cut=cut), ["trash"]),
+            ("alive", TrashState(9, 5, TrashCause.SETTING), ["trash"]),
+            ("alive", TrashState(9, 5, TrashCause.TABLES), ["trash"]),
+            ("alive", TrashState(5, 5), []),
         ):
-            given = served(*[state] * 4, space=SpaceUse(trash_ended_ms=hours * 3_600_000))
-            self.assertEqual([kind for kind, _ in identities(given)], kinds)
+            self.assertEqual([kind for kind, _ in identities(served(*[state] * 4, trash=trash))], kinds)
 
     def test_too_few_disks(self):
         """With one of two disks left, uploads are refused, and no advice lowers the scheme of the stored files."""

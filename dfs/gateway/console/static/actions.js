@@ -67,7 +67,9 @@ export async function remove(folder, chosen) {
     if (after) return toast([named(name), " has too many files for this page. Use dfs rm -r."]);
     files.push(...entries.reverse());  // a folder's marker goes last
   }
-  const { keep_ms: kept } = await get("retention");
+  const { keep_ms: kept, room, warning } = await get("retention");
+  const doubt = warning || (room !== null && files.length > room &&
+    `The trash has room for ${count(room, "more file")}. Beyond that it erases the oldest after ten minutes.`);
   const what = () =>
     (chosen.length > 1 ? count(chosen.length, "entry", "entries") : named(chosen[0].name.slice(folder.length)));
   const buckets = chosen.map(({ name }) => name).filter((name) => name === bucketOf(name));
@@ -81,11 +83,11 @@ export async function remove(folder, chosen) {
       for (const each of moments) await post("restore-bucket", each);
     }));
   }
-  if (kept && !chosen.some(isFolder)) return run();
+  if (kept && !doubt && !chosen.some(isFolder)) return run();
   const sizes = files.filter((file) => !isFolder(file)).map((file) => file.size);
   dialog(["Delete ", what(), "?"], [
     h("p", {}, `${count(sizes.length, "file")}, ${size(sum(sizes))}. `,
-      kept ? `You can restore them under Deleted for ${duration(kept)}.`
+      kept ? doubt || `You can restore them under Deleted for ${duration(kept)}.`
         : "The trash is off, so it will not keep them."),
     buckets.length > 0 &&
       h("p.soft", {}, "A bucket's settings end with it. Restoring the bucket brings them back, except public access."),

@@ -12,11 +12,13 @@ const SHOWN_FAILURES = 20;
 
 export async function deletedPage(root, signal, path, query) {
   const page = new DeletedPage(query.get("find") ?? "");
-  const [{ keep_ms }] = await Promise.all([get("retention"), page.load()]);
+  const { keep_ms, warning } = await get("retention");
+  page.isInDoubt = Boolean(warning);
+  await page.load();
   fill(root,
     h("div.row", {}, h("h1.path", {}, "Deleted and replaced files"), page.search),
     h("p.soft", {},
-      keep_ms ? `The trash keeps them for ${duration(keep_ms)}.` : "The trash is off. DFS_TRASH turns it on.",
+      keep_ms ? warning || `The trash keeps them for ${duration(keep_ms)}.` : "The trash is off. DFS_TRASH turns it on.",
       " To undo many changes at once, or older ones, open the folder under ", h("a", { href: "#/files/" }, "Files"),
       " and go back in time."),
     page.stopped, page.selection, page.listing.element);
@@ -77,7 +79,7 @@ class DeletedPage {
       h("p", {}, h(isFolder(entry) ? "b" : "span", {}, named(entry.name)), " ",
         entry.replaced_by && [tag("replaced"), " "], publicTag(this.rules, entry.name)),
       h("small", {}, isFolder(entry) && `${count(entry.files, "file")} · `,
-        entry.until ? `kept until ${date(entry.until)}` : "kept as a version",
+        entry.until ? `kept ${this.isInDoubt ? "at most " : ""}until ${date(entry.until)}` : "kept as a version",
         entry.at && [" · ", h("a", { href: before }, isFolder(entry) ? "Look inside" : "See the folder before")]),
     ];
   }

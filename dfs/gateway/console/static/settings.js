@@ -132,7 +132,7 @@ function history(bucket) {
     ageField("Keep every change for", "keep", window_ms),
     note("Leave it empty to rely on the trash alone. Unlike the trash, this never yields to a full disk."),
   ], "Save", (values) => change(bucket, "window", { keep: ageOf(values, "keep") }, "Keep less?", "Keep less"));
-  const trash = trash_ms ? `The trash keeps deleted and replaced files for ${duration(trash_ms)}.`
+  const trash = trash_ms ? `The trash keeps deleted and replaced files for up to ${duration(trash_ms)}.`
     : "The trash is off.";
   return {
     title: "History", right: "admin",

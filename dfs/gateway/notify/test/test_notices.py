@@ -8,12 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.health import Advice, Problem, ProblemKind, Tone
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
-from dfs.client.health.words import DAY
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
 from dfs.gateway.notify.test.receiver import Receiver
-from dfs.protocol.messages import Alarm, Backups, NotifyTarget, SpaceUse
+from dfs.protocol.messages import Alarm, Backups, NotifyTarget, TrashCause, TrashCut, TrashState
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)
 FAILED = Problem(
@@ -92,11 +91,11 @@ class ProblemTests(SynchronousTestCase):
 
     def restart(self):
         owed, self.problems = self.problems.owed(), Problems()
-        self.problems.inherit(owed, self.now)
+        self.problems.inherit(owed)
 
     def test_all_clear_needs_knowledge(self):
         """A problem that is merely not listed has not ended, with or without a restart of the gateway."""
-        single, ended = {"files": [(ONE, (0,))]}, SpaceUse(trash_ended_ms=1)
+        single, ended = {"files": [(ONE, (0,))]}, TrashState(cut=TrashCut(TrashCause.DISKS, 1, 1))
         folder, store = Alarm("unused-folder", "a:/new", "odd"), Alarm("metadata-store", "nasa-1.m1", "large")
         off = served("dead", "dead", hosts="aabc", silent=[0, 1])
         for kind, before, *unknown in (
@@ -105,7 +104,7 @@ class ProblemTests(SynchronousTestCase):
             ("no-leader", served(leader=None, healing=None), served("suspect", "suspect"), served(counting=True)),
             ("full", served("full", hosts="aaa"), served("failed", hosts="aaa"), served("dead", hosts="aaa")),
             ("full", served("full", scheme=CODED), served("dead", scheme=CODED), served("read-only", scheme=CODED)),
-            ("trash", served("full", space=ended), served("full", space=SpaceUse()), served("full"), served("dead")),
+            ("trash", served(trash=ended), served(trash=None), served(leader=None, healing=None, trash=None)),
             ("too-few-disks", served("dead", hosts="aa", scheme=TWO), served("maintenance", hosts="aa", scheme=TWO)),
             ("healing", served(chunks=5, aside=5), served(chunks=5, aside=4, lost=1), served("dead", chunks=5)),
             ("unused-folder", served(hosts="aabc", alarms=(folder,)), off),
@@ -131,12 +130,6 @@ class ProblemTests(SynchronousTestCase):
         """Full disks that have room again get their all-clear, although another disk is dead."""
         self.judged(served("dead", "full", "full", "full"))
         self.assertEqual(self.judged(served("dead")), [("ended", "full", "")])
-
-    def test_trash_after_a_day(self):
-        """A trash that has not ended early for a day is whole, also if the leader is younger than that."""
-        self.judged(served("full", space=SpaceUse(trash_ended_ms=1)))
-        self.assertEqual(self.judged(served("full", space=SpaceUse()), 0.9 * DAY), [])
-        self.assertEqual(self.judged(served("full", space=SpaceUse()), 0.2 * DAY), [("ended", "trash", "")])
 
     def test_gateway_must_report(self):
         """A new leader has no alarm about a gateway that is gone.  It must report, or its machine be retired."""

@@ -3,7 +3,7 @@
 It has one holder at a time.  They are tried in this order, and when one lets go :func:`_judge` tries the next:
 
 1. *version*: it is an S3 version.  Only its erasure ends that, which a lock forbids.
-2. *trash*: for the cluster's trash time.  A short disk ends this early, and nothing else.
+2. *trash*: for the cluster's trash time.  Only a lack of room or the owner's limit ends this early.
 3. *window*: it lost its name within the folder's window.
 4. *snapshot*: it had its name at the moment of a snapshot.
 

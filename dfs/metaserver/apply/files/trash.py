@@ -9,6 +9,7 @@ from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime, filled
 from dfs.metaserver.apply.files import locks, names, past, provenance, versions
 from dfs.metaserver.apply.files.uploads import RECOVERED, check_version, end_upload, named_file
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileState, NumberRecord
@@ -16,6 +17,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
 from dfs.protocol.messages.history import EraseOlderVersion, EraseVersion, MarkDeleted, PurgeFile, Version
+from dfs.protocol.messages.space import TrashCut
 from dfs.protocol.values import APPEND, NOTHING, check_name
 
 
@@ -88,12 +90,18 @@ def set_time(state: Transaction, command: SetTrashTime) -> Changed:
 
 def purge(state: Transaction, command: PurgeTrash) -> Changed:
     """Files that were restored meanwhile, or wait for longer, are left alone."""
-    count = 0
+    count, now_ms, cut_short = 0, state.head.time_ms, list[int]()
     for file_id in command.files:
         file = state.file(file_id)
-        if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= state.head.time_ms):
+        if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= now_ms):
             past.let_go(state, file_id, file)
             count += 1
+            cut_short += [file.ends_ms] * (file.ends_ms > now_ms)
+    if command.cause is not None and cut_short:
+        cut = TrashCut(command.cause, len(cut_short), min(max(cut_short), now_ms + DAY_MS))
+        if (former := state.get(schema.TRASH_CUT)) and former.until_ms > now_ms:
+            cut = TrashCut(cut.cause, cut.files + former.files, max(cut.until_ms, former.until_ms))
+        state.put(schema.TRASH_CUT, cut)
     return Changed(count)
 
 

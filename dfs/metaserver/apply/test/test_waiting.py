@@ -3,10 +3,10 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
 from dfs.protocol.errors import FileExists, FileNotFound
-from dfs.protocol.messages import DeleteFile, RestoreFile
+from dfs.protocol.messages import DeleteFile, RestoreFile, TrashCause, TrashCut
 
 
 class WaitingTests(SynchronousTestCase):
@@ -40,6 +40,19 @@ class WaitingTests(SynchronousTestCase):
             self.assertRaises(FileNotFound, queries.get_file, store, name, file_id)
         self.assertEqual(len(queries.list_chunks(store, CLUSTER, file.file_id, 0, 10, {}).chunks), 1)
         self.assertEqual(self.counts(), (0, 0, 1, CHUNK, 0))
+
+    def test_cut_is_recorded(self):
+        """Files that the leader ends early are added up, until their time would have been over."""
+        cuts = []
+        for name, pause_ms in (("a", 0), ("b", 1_000), ("c", 61_000)):
+            for _ in range(pause_ms // 1_000):
+                self.bench.time_ms += 1_000
+                self.bench.do(commands.AdvanceTime())
+            self.bench.store_file(name)
+            self.bench.do(commands.PurgeTrash((self.delete(name).file_id,), True, TrashCause.DISKS))
+            cuts.append(schema.TRASH_CUT.get(self.bench.machine.store))
+        expected = (1, 61_000), (2, 62_000), (1, 123_000)
+        self.assertEqual(cuts, [TrashCut(TrashCause.DISKS, *each) for each in expected])
 
     def test_end(self):
         """It ends when its time is over, or early where a disk runs short; then it is garbage."""

@@ -43,6 +43,7 @@ class RoomTests(SynchronousTestCase):
             head=SimpleNamespace(look=lambda: database.look(queries.head)),
             copies=SimpleNamespace(lacks_room=lambda: False),
             returning=ReturningSpace(),
+            feature_level=SimpleNamespace(has=lambda level: True),
             is_freeing_space=lambda: False,
         )
         self.successResultOf(Deferred.fromCoroutine(space.round(leader)))

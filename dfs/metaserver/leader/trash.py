@@ -1,0 +1,73 @@
+"""When the trash ends files before their time, and what the owner is told of it.
+
+It has three causes.  The disks need the space (dfs.metaserver.background.space), the owner has set a limit, or the
+tables have no room to grow.  In the last case the files with and without a name stay as many as they were when the room
+ran out.  So a delete costs the trash nothing, and each new file ends the oldest deleted one.  Ending more would not
+help, because tables do not shrink.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from dfs.disk.marks import Fullness
+from dfs.kv.engines import SEMIDBM
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import PurgeTrash
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import queries, space
+from dfs.metaserver.tables.records import Head
+from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
+from dfs.protocol.values import NodeState
+
+LEAST_FILES = 50_000  # that the trash may hold, however little room the tables have
+
+
+class Limit(NamedTuple):
+    files: int
+    cause: TrashCause
+
+
+def limit(leader: Leader, head: Head) -> Limit | None:
+    """The most files that the trash may hold now.  The first call that finds the tables tight notes their size."""
+    config, limits = leader.services.config, []
+    if config.trash_files is not None:
+        limits.append(Limit(config.trash_files, TrashCause.SETTING))
+    is_in_memory = config.store == SEMIDBM or leader.services.machine.is_provisional
+    if not (is_in_memory or leader.disk_space.is_tight()):
+        leader.most_files = None
+    elif leader.most_files is None:
+        leader.most_files = head.files + head.waiting + head.stand_ins
+    if leader.most_files is not None:
+        limits.append(Limit(max(LEAST_FILES, leader.most_files - head.files), TrashCause.TABLES))
+    return min(limits, default=None)
+
+
+async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -> int:
+    """Returns how many have ended.  The cause is not recorded while a member of 0.4.0 is left.  Raises DFSError."""
+    command = PurgeTrash(files, True, cause if leader.feature_level.has(7) else None)
+    return (await leader.services.database.propose(command, Changed)).count
+
+
+async def state(leader: Leader, head: Head) -> TrashState:
+    """Raises DFSError."""
+    look, files = leader.services.database.look, head.waiting + head.stand_ins
+    most = limit(leader, head) if head.keep_ms > SPARED_MS else None
+    threat = None
+    if await _lacks_disks(leader):
+        threat = TrashCause.DISKS
+    elif most and files > most.files:
+        oldest = await look(queries.next_in_trash, 1)  # none if a restore has spared them all
+        threat = most.cause if oldest else None
+    cut = await leader.trash_cut.look()
+    is_recent = cut is not None and cut.until_ms > leader.now_ms()
+    return TrashState(files, most.files if most else None, threat, cut if is_recent else None)
+
+
+async def _lacks_disks(leader: Leader) -> bool:
+    """Whether fewer disks have room than a new file has copies at first."""
+    roster = leader.services.roster
+    alive = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
+    if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):
+        return False
+    return len(alive) - short < (await leader.services.database.look(space.scheme_for, "")).written_copies
