@@ -60,7 +60,7 @@ from dfs.disk.interfaces import IDisk, IFilePassing, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import FileNotFound
+from dfs.protocol.errors import FileNotFound, UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -79,6 +79,7 @@ from dfs.protocol.messages import (
     Source,
     Status,
     TrashedFile,
+    TrashOrder,
     TrashPage,
 )
 from dfs.protocol.messages.history import Moment
@@ -372,11 +373,23 @@ class BaseClient:
             lambda operation: SetProperties(operation, name, if_version, properties, former), FileInfo, repeatable=False
         )
 
-    async def trash(self) -> AsyncIterator[TrashedFile]:
-        """List the deleted and replaced files that can still be restored.  Those that expire first come first."""
+    async def trash(self, prefix: str = "", order: TrashOrder = TrashOrder.OLDEST) -> AsyncIterator[TrashedFile]:
+        """List the deleted and replaced files that can still be restored.
+
+        :param order: ``OLDEST``, so those that expire first come first; ``NEWEST``; or ``BY_NAME``, which is the quick
+            one for a prefix in a large trash.
+        """
         token = b""
         while True:
-            page = await self._context.ask(ListTrash(token, PAGE), TrashPage)
+            try:
+                page = await self._context.ask(ListTrash(token, PAGE, order, prefix), TrashPage)
+            except UnknownRequest:  # servers of 0.4.0 have only one order, and a small trash
+                if token or not (prefix or order):
+                    raise
+                files = [each async for each in self.trash() if each.info.name.startswith(prefix)]
+                if order is TrashOrder.BY_NAME:
+                    files.sort(key=lambda each: each.info.name)
+                page = TrashPage(tuple(reversed(files) if order is TrashOrder.NEWEST else files), b"")
             for found in page.files:
                 yield found
             token = page.token

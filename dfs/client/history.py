@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Protocol, TypeVar
@@ -16,7 +16,7 @@ from dfs.client.errors import BadTime
 from dfs.client.folders import Folder, Folders, under
 from dfs.client.names import check_name
 from dfs.client.times import FORMS, age_of, parse_time, show_time, with_zone
-from dfs.client.undo import Difference, DifferenceKind, Names, Undo, UndoResult, differs
+from dfs.client.undo import Difference, DifferenceKind, Differences, Names, Undo, UndoResult, differs
 from dfs.client.versions import Versions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -58,7 +58,7 @@ class Files(Names, Protocol):
 
     async def stat(self, name: str) -> FileInfo: ...
 
-    def trash(self) -> AsyncIterator[m.TrashedFile]: ...
+    def trash(self, prefix: str, order: m.TrashOrder) -> AsyncIterator[m.TrashedFile]: ...
 
 
 @frozen
@@ -209,7 +209,7 @@ class History:
         *,
         delete: bool = False,
         partial: bool = False,
-        differences: Sequence[Difference] | None = None,
+        differences: Sequence[Difference] | Differences | None = None,
         settings: bool | None = None,
         told: Callable[[Difference, DFSError | None], None] | None = None,
     ) -> UndoResult:
@@ -230,10 +230,13 @@ class History:
             hint = "leave --delete out, or choose a later time"
             raise BadRequest("some files of that moment are gone, so new names cannot be told from old ones", hint)
         settings = differences is None if settings is None else settings
-        if differences is None:
-            differences = [each async for each in self.diff(prefix, moment, partial=True)]
-        removed = await self.removed_folders(prefix, moment) if settings else {}
-        return await Undo(self._context, self._client, told).run(differences, removed, delete=delete)
+        with closing(Differences()) as found:
+            if differences is None:
+                differences = found
+                async for each in self.diff(prefix, moment, partial=True):
+                    found.append(each)
+            removed = await self.removed_folders(prefix, moment) if settings else {}
+            return await Undo(self._context, self._client, told).run(differences, removed, delete=delete)
 
     # ---- windows
 
@@ -333,25 +336,22 @@ class History:
 
     async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
         """The files that are in the trash now, and lost their name up to this stamp if one is given."""
-        sizes: list[int] = []
-        forbidden: list[int] = []
-        trashed = [
-            each.info.file_id async for each in self._client.trash()
-            if each.info.name.startswith(prefix) and (stamp is None or each.until <= stamp)
-        ]  # fmt: skip
-        todo = iter(trashed)
+        files = size = forbidden = 0
 
-        async def purge() -> None:
-            for file_id in todo:
-                try:
-                    sizes.append((await self._context.mutate(partial(m.PurgeFile, file_id=file_id), FileInfo)).size)
-                except FileNotFound:
-                    continue  # it has ended or was restored meanwhile
-                except Forbidden:
-                    forbidden.append(file_id)
+        async def purge(trashed: m.TrashedFile) -> None:
+            nonlocal files, size, forbidden
+            try:
+                await self._context.mutate(partial(m.PurgeFile, file_id=trashed.info.file_id), FileInfo)
+            except FileNotFound:
+                return  # it has ended or was restored meanwhile
+            except Forbidden:
+                forbidden += 1
+            else:
+                files, size = files + 1, size + trashed.info.size
 
-        await gather(self._context.runtime.reactor, (purge() for _ in range(AT_ONCE)))
-        return Emptied(len(sizes), sum(sizes), len(forbidden))
+        listed = self._client.trash(prefix, m.TrashOrder.NEWEST)  # so it never meets what is deleted meanwhile
+        await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)
+        return Emptied(files, size, forbidden)
 
     async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
         """AT_ONCE at a time.  An item is worked on only after the next one was read, since that read may name it."""

@@ -7,14 +7,19 @@ expects, so a name that has changed meanwhile is not touched.
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import os
+import pickle
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
+from tempfile import SpooledTemporaryFile
 from typing import Protocol
 
 from attrs import frozen
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
+from dfs.client.errors import LocalFileError
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
     BadRequest,
@@ -30,6 +35,8 @@ from dfs.protocol.messages.folders import FolderRemoval
 from dfs.protocol.values import NOTHING, Properties, with_checksums
 
 AT_ONCE = 32  # steps of an undo
+BATCH = 1000  # differences that are written together
+IN_MEMORY = 16 << 20  # bytes of them; more go to a temporary file
 
 
 class Names(Protocol):
@@ -66,6 +73,41 @@ class Difference:
         return DifferenceKind.PROPERTIES if has_same_bytes(self.before, self.after) else DifferenceKind.REPLACED
 
 
+class Differences:
+    """A list that only grows, in bounded memory: an undo of millions of names knows all its steps before the first."""
+
+    def __init__(self) -> None:
+        self._file = SpooledTemporaryFile(IN_MEMORY)  # noqa: SIM115 - see close
+        self._starts: list[int] = []
+        self._last: list[Difference] = []
+
+    def append(self, difference: Difference) -> None:
+        """Raises LocalFileError."""
+        self._last.append(difference)
+        if len(self._last) == BATCH:
+            try:
+                self._starts.append(self._file.seek(0, os.SEEK_END))
+                pickle.dump(self._last, self._file)
+                self._file.flush()
+            except OSError as error:
+                hint = "set TMPDIR to a folder with room, or undo a smaller folder at a time"
+                raise LocalFileError(f"the steps of this undo could not be noted: {error.strerror}", hint) from error
+            self._last = []
+
+    def __len__(self) -> int:
+        return BATCH * len(self._starts) + len(self._last)
+
+    def __iter__(self) -> Iterator[Difference]:
+        for start in self._starts:
+            self._file.seek(start)
+            yield from pickle.load(self._file)  # noqa: S301 - this object wrote it, to a file without a name
+        yield from self._last
+
+    def close(self) -> None:
+        with suppress(OSError):  # of a write that has failed before
+            self._file.close()
+
+
 @frozen
 class UndoResult:
     """How many names were ``restored`` and ``deleted``, how many newer ones were ``kept``, and what ``failed``.
@@ -100,20 +142,29 @@ class Undo:
     _told: Callable[[Difference, DFSError | None], None] | None
 
     async def run(
-        self, differences: Sequence[Difference], removed: Mapping[str, FolderRemoval], *, delete: bool
+        self, differences: Sequence[Difference] | Differences, removed: Mapping[str, FolderRemoval], *, delete: bool
     ) -> UndoResult:
         """Undo the differences, and then the removals of top folders.  Added names are deleted only with ``delete``."""
-        added = [each for each in differences if each.before is None]
-        changed = [each for each in differences if each.before is not None]
-        over_quota = await self._undo_all(changed, QuotaExceeded)
+        added = 0
+
+        def changed() -> Iterator[Difference]:
+            nonlocal added
+            for each in differences:
+                added += each.before is None
+                if each.before is not None:
+                    yield each
+
+        over_quota = await self._undo_all(changed(), QuotaExceeded)
         failed = [each for each in over_quota if not isinstance(each[1], QuotaExceeded)]
         delete = delete and not failed
-        undeleted = await self._undo_all(added) if delete else []
+        newer = (each for each in differences if each.before is None)
+        undeleted = await self._undo_all(newer) if delete and added else []
         failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)])
-        deleted, kept = (len(added) - len(undeleted), 0) if delete else (0, len(added))
+        deleted, kept = (added - len(undeleted), 0) if delete else (0, added)
         # Settings come last, so that no quota is in the way.
         folders, refused = await self._restore_settings(removed) if removed else ([], [])
-        return UndoResult(len(changed) - len(failed), deleted, kept, (*failed, *undeleted, *refused), tuple(folders))
+        restored = len(differences) - added - len(failed)
+        return UndoResult(restored, deleted, kept, (*failed, *undeleted, *refused), tuple(folders))
 
     async def _restore_settings(
         self, removed: Mapping[str, FolderRemoval]

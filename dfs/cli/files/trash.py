@@ -15,7 +15,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import under
 from dfs.client.health.words import trash_warning
-from dfs.protocol.messages import TrashedFile
+from dfs.protocol.messages import TrashOrder
 from dfs.protocol.messages.space import SPARED_MS
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
@@ -29,7 +29,7 @@ async def trash(client: Client, options: argparse.Namespace) -> int:
     if options.action == "list":
         return await show(client, options.json)
     try:
-        info = await client.restore((await newest(client, options.name)).info.file_id, options.to or "")
+        info = await client.restore(await id_of(client, options.name), options.to or "")
     except FileExists as error:
         raise FileExists(error.message, "restore it under another name, with --to NAME") from error
     if options.json:
@@ -96,12 +96,21 @@ def _check_empty(options: argparse.Namespace) -> None:
         raise UsageError("--uploads gives up the unfinished uploads of all folders", "name no folder with it")
 
 
-async def newest(client: Client, name: str) -> TrashedFile:
-    """The file that had a name last, or the one whose id is given.  Raises FileNotFound."""
-    found = [each async for each in client.trash() if name in (each.info.name, str(each.info.file_id))]
+async def id_of(client: Client, word: str) -> int:
+    """The id of the file in the trash that had this name last, or else the id that is given.  Raises FileNotFound."""
+    found = 0
+    async for each in client.trash(word, TrashOrder.BY_NAME):
+        if each.info.name != word:
+            break
+        found = each.info.file_id
+    if not found and word.isascii() and word.isdigit() and len(word) <= 20 and 0 < int(word) < 1 << 64:
+        return int(word)
     if not found:
-        raise FileNotFound(f"no deleted file is called {name!r}", "`dfs trash list` shows them")
-    return max(found, key=lambda each: (each.ends_ms, each.info.file_id))
+        async for each in client.trash(word):  # slow, but it finds what 0.2.0 or earlier has deleted
+            found = each.info.file_id if each.info.name == word else found
+    if not found:
+        raise FileNotFound(f"no deleted file is called {word!r}", "`dfs trash list` shows them")
+    return found
 
 
 def _restore_flags(parser: Parser) -> None:

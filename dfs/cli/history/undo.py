@@ -5,6 +5,8 @@ from __future__ import annotations
 import argparse
 from collections import Counter
 from collections.abc import AsyncIterator, Collection
+from contextlib import closing
+from itertools import islice
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
@@ -18,7 +20,7 @@ from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileNotFound
 from dfs.client.folders import is_pattern, under
 from dfs.client.times import show_time
-from dfs.client.undo import Difference, DifferenceKind
+from dfs.client.undo import Difference, DifferenceKind, Differences
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.runtime.interfaces import Runtime
@@ -79,8 +81,8 @@ async def diff(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
-def _show_plan(steps: list[Difference], folders: Collection[str]) -> None:
-    for each in steps[:SHOWN]:
+def _show_plan(steps: Differences, folders: Collection[str]) -> None:
+    for each in islice(steps, SHOWN):
         print(f"  {STEPS[each.kind]:<7}  {printable(each.name)}")
     if len(steps) > SHOWN:
         print(f"  and {len(steps) - SHOWN} more; `dfs diff` shows them all")
@@ -88,8 +90,7 @@ def _show_plan(steps: list[Difference], folders: Collection[str]) -> None:
         print(f"  restore  the settings of {printable(folder)}, such as its quota, redundancy and expiry")
 
 
-def _summary(steps: list[Difference], folders: Collection[str]) -> str:
-    kinds = Counter(each.kind for each in steps)
+def _summary(kinds: Counter[DifferenceKind], folders: Collection[str]) -> str:
     parts = [SUMS[kind].format(count(kinds[kind], "file")) for kind in SUMS if kinds[kind]]
     if folders:
         parts.append(f"restore the settings of {count(len(folders), 'folder')}")
@@ -100,20 +101,27 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     """`dfs undo`.  It changes only what it has shown: a name that changes while it asks is reported and left alone."""
     if options.delete and options.partial:
         raise UsageError("with --partial, new files cannot be told from replaced ones", "leave --delete out")
+    with closing(Differences()) as steps:
+        return await _undo(client, options, runtime, bar, steps)
+
+
+async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar, steps: Differences) -> int:
     scope = await _scope(client, options.name, options.to)
     moment, now = await find_moment(client, options, scope, options.to), await client.history.moment(scope)
-    found = [each async for each in _differences(client, scope, moment, None)]
-    steps = [each for each in found if each.before or options.delete]
-    title, kept = (
-        f"{printable(scope) or 'everything'} as it was at {show_time(moment.wall_ms)}",
-        len(found) - len(steps),
-    )
+    kinds, kept = Counter[DifferenceKind](), 0
+    async for each in _differences(client, scope, moment, None):
+        if each.before or options.delete:
+            steps.append(each)
+            kinds[each.kind] += 1
+        else:
+            kept += 1
+    title = f"{printable(scope) or 'everything'} as it was at {show_time(moment.wall_ms)}"
     removed = await client.history.removed_folders(scope, moment)
     if steps or removed:
         if not options.json:
             print(f"to make {title}:")
             _show_plan(steps, removed)
-        await confirm(options, runtime, _summary(steps, removed))
+        await confirm(options, runtime, _summary(kinds, removed))
     tally, done = Tally(options.json, bar), 0
 
     def told(step: Difference, error: DFSError | None) -> None:

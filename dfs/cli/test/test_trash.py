@@ -5,6 +5,7 @@ import json
 from attrs import evolve
 
 from dfs.cli.test import test_history
+from dfs.client import undo
 from dfs.disk.marks import marks_of
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.leader import trash
@@ -36,6 +37,27 @@ class RoomTests(TrashCase):
         self.wait(6)
         self.assertEqual([each["may_end_early"] for each in self.listed()], [False] * 3)
         self.assertEqual((self.err, self.problems()), ("", []))
+
+    def test_undo_of_many(self):
+        """Steps that do not fit into memory are all done."""
+        self.patch(undo, "BATCH", 2)
+        self.patch(undo, "IN_MEMORY", 1)
+        before = self.contents()
+        line = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
+        self.put("p/0", b"new")
+        self.put("p/z", b"new")
+        self.assertIn("restored 3 files, deleted 2", self.dfs(f"{line} --delete --yes"))
+        self.assertEqual(self.contents(), before)
+
+    def test_restore_by_name_or_id(self):
+        """A name means its last file, and no longer name that begins like it."""
+        first = self.cluster.run(self.fs.stat("p/a")).file_id
+        self.put("p/a", b"second")
+        self.dfs("rm -r p")
+        self.dfs("trash restore p/", 3)
+        self.dfs("trash restore p/a")
+        self.dfs(f"trash restore {first} --to p/first")
+        self.assertEqual(self.contents(), {"p/a": b"second", "p/first": b"a", "q/d": b"d"})
 
     def test_tables_without_room(self):
         """Deleting costs the trash nothing.  A new file ends the oldest deleted one, which is a problem."""

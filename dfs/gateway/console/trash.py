@@ -3,13 +3,12 @@
 The cluster keeps files, not deletions.  Files that went at about the same time, from a folder that is no longer there,
 are shown and restored as that folder.
 
-A search is bounded, and its answer says where it stopped.  The restore of a folder looks at everything.
+A search is bounded, and its answer says where it stopped.  The restore of a folder looks at everything in it.
 """
 
 from __future__ import annotations
 
 import re
-from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -24,11 +23,12 @@ from dfs.client.undo import Difference
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import FileInfo, Right, Version, VersionPage
+from dfs.protocol.messages import FileInfo, Right, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
 
 MAX_FILES = 60_000  # that one request holds at a time
-MAX_VERSIONS = 20_000  # that one search looks at
+MAX_TRASHED = 200_000  # the newest, that one search looks at
+MAX_VERSIONS = 20_000  # the same
 MAX_ROWS = 500
 MAX_RECENT = 5  # changes that are offered as moments
 DELETION_GAP_MS = 30_000  # a longer pause ends the deletion of a folder
@@ -64,7 +64,7 @@ class Row:
 
 class _Search:
     """Finds the deleted files below a folder.  It sets ``stopped_at`` if the names behind that one were not looked at,
-    and ``is_cut`` if it left out anything."""
+    and ``is_cut`` if the older files of the trash were not."""
 
     def __init__(self, call: Call, folder: str) -> None:
         self._call, self._folder = call, folder
@@ -76,27 +76,37 @@ class _Search:
 
         :param after: go on where a former search stopped.  That one has covered the trash.
         """
-        found: deque[Gone] = deque(maxlen=MAX_FILES)
+        found: list[Gone] = []
         if not after:
-            async for each in self._in_trash():
-                if text in each.info.name.casefold():
-                    self.is_cut |= len(found) == MAX_FILES
+            looked = 0
+            async for each in self._in_trash("", TrashOrder.NEWEST):
+                if len(found) == MAX_FILES or looked == MAX_TRASHED:
+                    self.is_cut = True
+                    break
+                looked += 1
+                if each.info.name.startswith(self._folder) and text in each.info.name.casefold():
                     found.append(each)
         hidden = [each async for each in self._behind_markers(after, MAX_VERSIONS) if text in each.info.name.casefold()]
-        return sorted([*reversed(found), *hidden], key=lambda each: -each.at_ms)
+        return sorted([*found, *hidden], key=lambda each: -each.at_ms)
 
     async def all(self) -> AsyncIterator[Gone]:
-        """Yield all deleted files, in no particular order."""
-        for found in (self._in_trash(), self._behind_markers("", None)):
-            async for each in found:
-                yield each
+        """Yield all deleted files, in the order of their names."""
+        hidden = self._behind_markers("", None)
+        waiting = await anext(hidden, None)
+        async for each in self._in_trash(self._folder, TrashOrder.BY_NAME):
+            while waiting and waiting.info.name < each.info.name:
+                yield waiting
+                waiting = await anext(hidden, None)
+            yield each
+        while waiting:
+            yield waiting
+            waiting = await anext(hidden, None)
 
-    async def _in_trash(self) -> AsyncIterator[Gone]:
+    async def _in_trash(self, prefix: str, order: TrashOrder) -> AsyncIterator[Gone]:
         call = self._call
         began_ms = int(1000 * call.services.runtime.wall_time()) - await call.fs.cluster_time_ms()
-        async for each in call.fs.trash():
-            if each.info.name.startswith(self._folder):
-                yield Gone(each.info, each.until_ms, began_ms + each.ends_ms)
+        async for each in call.fs.trash(prefix, order):
+            yield Gone(each.info, each.until_ms, began_ms + each.ends_ms)
 
     async def _behind_markers(self, after: str, limit: int | None) -> AsyncIterator[Gone]:
         """The last version of each name that is deleted now.  It stops only between two names."""
@@ -109,7 +119,7 @@ class _Search:
                 page = await versions.page(self._folder or bucket, after=page.after, after_id=after_id)
                 for version in page.versions:
                     if version.is_latest and limit is not None and seen >= limit:
-                        self.stopped_at, self.is_cut = last, True
+                        self.stopped_at = last
                         return
                     if version.is_latest:
                         marker = None if version.info else version
@@ -193,7 +203,8 @@ async def deleted(call: Call) -> Document:
     text, search = call.text("search").casefold(), _Search(call, "")
     rows = await _rows(call, await search.newest(text, call.request.query.get("after", "")), text)
     shown = await gather(call.services.runtime.reactor, (_row_document(call.fs, row) for row in rows[:MAX_ROWS]))
-    return {"entries": shown, "more": len(rows) > MAX_ROWS or search.is_cut, "stopped_at": search.stopped_at}
+    more = len(rows) > MAX_ROWS or search.is_cut or bool(search.stopped_at)
+    return {"entries": shown, "more": more, "stopped_at": search.stopped_at, "is_cut": search.is_cut}
 
 
 async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, int]:
@@ -210,18 +221,19 @@ async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, 
     return first, last
 
 
-async def _next_files(search: _Search, first: int, last: int, after: str) -> tuple[list[FileInfo], bool]:
-    """The last file that each name lost in that time, for at most MAX_FILES next names; and whether more follow."""
+async def _batches(search: _Search, first: int, last: int) -> AsyncIterator[tuple[list[FileInfo], bool]]:
+    """The last file that each name lost in that time, MAX_FILES names at a time; and whether more follow."""
     files: dict[str, Gone] = {}
-    end = None  # the first name that is left for later
     async for each in search.all():
         name = each.info.name
-        if first <= each.at_ms <= last and after < name and (end is None or name < end):
+        if first <= each.at_ms <= last:
+            if name not in files and len(files) == MAX_FILES:
+                yield [gone.info for gone in files.values()], True
+                files = {}
             files[name] = max(each, files.get(name, each), key=lambda gone: gone.at_ms)
-            if len(files) > MAX_FILES:
-                names = sorted(files)
-                end, files = names[MAX_FILES // 2], {name: files[name] for name in names[: MAX_FILES // 2]}
-    return [files[name].info for name in sorted(files)], end is not None
+    if not files:
+        raise HttpError(404, "This folder was restored already, or is no longer kept. Reload the page.")
+    yield [gone.info for gone in files.values()], False
 
 
 async def restore_folder(call: Call) -> Document:
@@ -231,26 +243,21 @@ async def restore_folder(call: Call) -> Document:
         raise HttpError(400, "The name of a folder ends in /.")
     search = _Search(call, folder)
     first, last = await _whole_deletion(search, first, last)
-    files, more = await _next_files(search, first, last, "")
-    if not files:
-        raise HttpError(404, "This folder was restored already, or is no longer kept. Reload the page.")
     before = datetime.fromtimestamp(min(max(0, first - 1) / 1000, call.services.runtime.wall_time()), UTC)
     moment = await call.fs.history.moment(folder, before, partial=True)  # a bucket gets the settings that it had then
     is_gone = not await call.fs.folders.exists(folder)  # a former expiry rule must not reach the files of a new one
     done: Document = {}
-    while True:
+    async for files, more in _batches(search, first, last):
         differences = [Difference(info.name, info, None) for info in files]
         done = past.joined(done, await past.apply(call, moment, differences, False, settings=is_gone and not more))
-        if not more:
-            return done
-        files, more = await _next_files(search, first, last, files[-1].name)
+    return done
 
 
 async def _had_name(fs: Client, file_id: int, name: str) -> bool:
     async for former in fs.history.former(name):
         if former.info.file_id == file_id:
             return True
-    async for trashed in fs.trash():
+    async for trashed in fs.trash(name):  # what 0.2.0 or earlier has deleted is no former file
         if trashed.info.file_id == file_id:
             return trashed.info.name == name
     return False
@@ -301,5 +308,6 @@ async def timeline(call: Call) -> Document:
         "complete_from": now.exact_from_ms + 999,
         "changes": changes,
         "stopped_at": search.stopped_at,
+        "is_cut": search.is_cut,
         "snapshots": await past.snapshots_of(call.fs, now.folder),
     }

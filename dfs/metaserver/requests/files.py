@@ -15,7 +15,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster.roster import Opinions
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import history, queries
+from dfs.metaserver.tables import history, queries, trash
 from dfs.metaserver.tables.survey import survey
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
@@ -51,9 +51,9 @@ class FileRequests:
         self._leading()
         return self._database.read(queries.list_extents, request.file_id, request.offset, request.limit)
 
-    def list_trash(self, request: m.ListTrash) -> Awaitable[m.TrashPage]:
+    def list_trash(self, request: m.ListTrash, user: m.User) -> Awaitable[m.TrashPage]:
         self._leading()
-        return self._database.read(history.list_trash, request.token, request.limit)
+        return self._database.read(trash.list_trash, request, user)
 
     def list_chunks(self, request: m.ListChunks) -> Awaitable[ChunkPage]:
         """The states of nodes are this leader's opinion."""

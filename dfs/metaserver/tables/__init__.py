@@ -15,6 +15,7 @@
     policy_rights what named policies give a user, and leave to a key
     visible       reading for the check of rights: names of file ids, listings within prefixes
     history       reading the past: moments, versions, snapshots, the feed
+    trash         listing the trash, in three orders
     clock         how far the wall clock is believed: times of moments, ages, a clock that is plainly wrong
     mirrors       reading mirrors and their lag
     policies      which folder's redundancy the bytes of a file follow

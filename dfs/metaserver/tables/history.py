@@ -212,13 +212,6 @@ def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
     return m.FormerPage(tuple(m.FormerFile(info, until, wall_time(clocks, until)) for info, until in files))
 
 
-def list_trash(store: IKeyValueStore, token: bytes, limit: int) -> m.TrashPage:
-    """A page of the trash, with the wall time at which each file lost its name."""
-    page, clocks = queries.deleted_files(store, token, limit), clock.read(store)
-    files = [evolve(each, until_ms=wall_time(clocks, each.until)) if each.until else each for each in page.files]
-    return m.TrashPage(tuple(files), page.token)
-
-
 # ---- versions
 
 

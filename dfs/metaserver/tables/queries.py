@@ -44,8 +44,6 @@ from dfs.protocol.messages import (
     Replica,
     Shard,
     Stripe,
-    TrashedFile,
-    TrashPage,
 )
 from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
@@ -301,24 +299,6 @@ def extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
 def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
     """Lists of extents that no file shows any more."""
     return [extents for extents, _ in schema.ENDED_LISTS.page(store, limit)]
-
-
-def deleted_files(store: IKeyValueStore, token: bytes, limit: int) -> TrashPage:
-    """The trash without its stand-ins; the files that end next come first."""
-    check_limit(limit)
-    pairs = schema.WAITING.scan(store, limit + 1, after=token)
-    files: list[TrashedFile] = []
-    size = 0
-    for key, _ in pairs[:limit]:
-        file_id = schema.file_id_of(key)
-        file = schema.FILES.get(store, file_id)
-        if file is not None and not file.past.is_stand_in:
-            files.append(TrashedFile(describe(file_id, file), file.ends_ms, file.past.until))
-            size += len(file.name.encode()) + ROW_BYTES
-        token = key[1:]
-        if size > PAGE_BYTES:
-            return TrashPage(tuple(files), token)
-    return TrashPage(tuple(files), token if len(pairs) > limit else b"")
 
 
 def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:

@@ -12,6 +12,7 @@ from dfs.metaserver.apply.answers import NodeRegistered, decode_answer
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.sessions import MAX_SESSIONS
 from dfs.metaserver.tables.schema import pin_of
+from dfs.metaserver.tables.trash import list_trash
 from dfs.metaserver.test.memory_folder import MemoryFolder
 from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages import (
@@ -20,10 +21,12 @@ from dfs.protocol.messages import (
     CommitOutcomes,
     DurableReplica,
     FileInfo,
+    ListTrash,
     Operation,
     Placement,
     Placements,
     UploadGranted,
+    User,
 )
 from dfs.protocol.messages.chunks import CommitChunks
 from dfs.protocol.values import NOTHING, FileId, Generation, NodeNumber, file_digest
@@ -67,6 +70,9 @@ class Bench:
         return decode_answer(self.raw(command))
 
     # ---- shorthands
+
+    def trash(self) -> list[FileInfo]:
+        return [each.info for each in list_trash(self.machine.store, ListTrash(b"", 1000), User("a")).files]
 
     def upgrade(self) -> None:
         """From now on the rules of this version apply."""

@@ -7,6 +7,7 @@ is never below ``at_least`` (R49).
 
 from __future__ import annotations
 
+import enum
 from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Since, Text
@@ -484,13 +485,25 @@ class RangeOpened:
     extents: Annotated[tuple[LocatedExtent, ...], AtMost(MAX_PAGE)]
 
 
+class TrashOrder(enum.IntEnum):
+    """BY_NAME has the files of one name oldest first.  It lacks those that were deleted under 0.2.0 or earlier."""
+
+    OLDEST = 0  # those that end next come first
+    NEWEST = 1
+    BY_NAME = 2
+
+
 @record
 class ListTrash:
-    """Files that were deleted or replaced and can be restored, after ``token`` (b"" at first): the ones that end next
-    first."""
+    """Files that were deleted or replaced and can be restored, after ``token`` (b"" at first).  A page may be empty.
+
+    :ivar prefix: of their names.  Only BY_NAME reads no others.
+    """
 
     token: Token
     limit: U16
+    order: Annotated[TrashOrder, Since(7)] = TrashOrder.OLDEST
+    prefix: Annotated[Name, Since(7)] = ""
 
 
 @record

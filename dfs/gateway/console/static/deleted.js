@@ -59,18 +59,21 @@ class DeletedPage {
   /** With `after`, the search goes on behind that name and adds to the rows. */
   async load(after = "") {
     const search = this.search.value;
-    const [{ entries, more, stopped_at }, rules] = await Promise.all([get("deleted", { search, after }), publicRules()]);
+    const [{ entries, more, stopped_at, is_cut }, rules] =
+      await Promise.all([get("deleted", { search, after }), publicRules()]);
     if (search !== this.search.value) return;  // a later search is on its way
     Object.assign(this, { more: more && !stopped_at, rules });
     const searchOn = (event) => {
       event.target.disabled = true;
       return this.load(stopped_at).finally(() => { event.target.disabled = false; });
     };
-    fill(this.stopped, stopped_at && [
+    const cut = is_cut && h("span", {}, "Only the newest files of this large trash were searched. ",
+      "A folder may have more files than is shown, and Restore brings back all. dfs trash list shows everything.");
+    fill(this.stopped, cut, stopped_at && [
       h("span", {}, "The buckets with versioning were searched only up to ", named(stopped_at), "."),
       button("Search further", searchOn)]);
     const none = search ? "No deleted name contains this." : "Nothing to restore.";
-    this.listing.show([...(after ? this.listing.entries : []), ...entries], blank(stopped_at ? "Nothing so far." : none));
+    this.listing.show([...(after ? this.listing.entries : []), ...entries], blank(stopped_at || is_cut ? "Nothing so far." : none));
   }
 
   describe(entry) {

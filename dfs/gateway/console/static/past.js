@@ -15,7 +15,7 @@ const words = new Intl.ListFormat("en-GB");
 const localTime = (ms) => new Date(ms - 60000 * new Date(ms).getTimezoneOffset()).toISOString().slice(0, 19);
 
 export async function chooseMoment(folder, current = Date.now() - 600000) {
-  const { changes, snapshots, complete_from, stopped_at } = await get("timeline", { folder });
+  const { changes, snapshots, complete_from, stopped_at, is_cut } = await get("timeline", { folder });
   const moments = (title, links) => links.length > 0 && h("section.stack.tight", {}, h("h3", {}, title),
     h("ul.moments", { onclick: () => box.close() }, links));
   const link = (href, text, ms) => h("li", {}, h("a", { href }, h("span", {}, text), h("small", {}, exactDate(ms))));
@@ -23,6 +23,7 @@ export async function chooseMoment(folder, current = Date.now() - 600000) {
   const box = dialog("Go back in time", [
     moments("Just before a deletion or replacement", changes.map((each) =>
       link(timeLink(folder, each.before), what(each), each.before))),
+    is_cut && h("p.soft", {}, "The trash is large: only its newest files are counted here."),
     stopped_at && h("p.soft", {}, "This folder is large: deletions after the name ", named(stopped_at), " are not listed."),
     moments("A snapshot", snapshots.slice(0, SNAPSHOTS).map(({ label, at }) =>
       link(folderLink(folder, label), named(label), at))),

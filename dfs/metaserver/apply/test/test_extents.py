@@ -179,7 +179,7 @@ class ExtentsTests(SynchronousTestCase):
         self.assertEqual(self.bench.machine.head.files, len(files))
         for name in files:
             self.delete(name)
-        waiting = [each.info.file_id for each in queries.deleted_files(self.store, b"", 1000).files]
+        waiting = [each.file_id for each in self.bench.trash()]
         self.assertEqual(bool(waiting), bool(keep_ms))
         for first in range(0, len(waiting), 100):
             self.bench.do(commands.PurgeTrash(tuple(waiting[first : first + 100]), True))

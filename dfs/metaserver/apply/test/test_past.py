@@ -168,7 +168,7 @@ class MomentTests(PastCase):
         stamp, then = self.now(), self.listing()
         self.do(m.RenameFile, "a/1", "a/2", True)
         self.assertEqual(self.listing(stamp), then)
-        self.assertEqual([each.info.name for each in queries.deleted_files(self.tables, b"", 9).files], ["a/2"])
+        self.assertEqual([each.name for each in self.bench.trash()], ["a/2"])
         self.wait(2)
         self.tend()
         self.assertRaises(errors.HistoryGone, self.listing, stamp)

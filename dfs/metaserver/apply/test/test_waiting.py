@@ -25,10 +25,10 @@ class WaitingTests(SynchronousTestCase):
         return head.files, head.file_bytes, head.waiting, head.waiting_bytes, head.garbage
 
     def waiting(self):
-        return [each.info.name for each in queries.deleted_files(self.bench.machine.store, b"", 100).files]
+        return [each.name for each in self.bench.trash()]
 
     def end(self, early=False):
-        files = [each.info.file_id for each in queries.deleted_files(self.bench.machine.store, b"", 100).files]
+        files = [each.file_id for each in self.bench.trash()]
         return self.bench.do(commands.PurgeTrash(tuple(files), early)).count
 
     def test_readable(self):

@@ -47,7 +47,7 @@ class RoomTests(SynchronousTestCase):
             is_freeing_space=lambda: False,
         )
         self.successResultOf(Deferred.fromCoroutine(space.round(leader)))
-        return "".join(each.info.name for each in queries.deleted_files(store, b"", 100).files)
+        return "".join(each.name for each in bench.trash())
 
     def test_unequal_disks(self):
         """With two copies a small disk holds as much as a large one, and gets as much back."""
