@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -81,7 +82,7 @@ def compact(member: Path, mark: SnapshotMark) -> None:
         log.compact(mark, earlier[-1] if earlier else log.configuration)
 
 
-def fill(members: list[Path], count: int) -> None:
+def fill(members: list[Path], add: Callable[[IKeyValueStore], None]) -> None:
     """Fill the tables of the member that has applied least, and copy them to the others.  The logs have the rest."""
     members = sorted(members, key=lambda member: applied_by(member).index)
     mark = applied_by(members[0])
@@ -92,7 +93,7 @@ def fill(members: list[Path], count: int) -> None:
     if marker and marker.engine == SEMIDBM:
         convert(str(first), SQLITE)
     with closing(StoreFolder(RealDisk(), str(first))) as folder:
-        add_files(folder.open(), count)
+        add(folder.open())
     for other in others:
         shutil.rmtree(other)
         shutil.copytree(first, other)
@@ -163,7 +164,7 @@ class Jobs:
         newest = max(self.applied())
         wait(lambda: min(self.applied()) >= newest, "the last member")
         side.stop()
-        fill(self.members(), self._count)
+        fill(self.members(), partial(add_files, count=self._count))
         self.measure("start", side.start_again, is_serving=False)
         self.request("HEAD", name_of(self._count - 1))
         self.measure("`dfs status`", lambda: side.command("status"))
