@@ -28,6 +28,7 @@ MAX_MEDIUM = 4 << 20  # bytes of a medium file, and of all that are put together
 MEDIUM_LEVEL = 5  # the feature level from which medium files are put together
 SHARD_BATCH_LEVEL = 6  # the same for their shards
 NEIGHBOUR_LEVEL = 6  # the same for a client that uses shared memory and the files of chunk servers
+PROOF_LEVEL = 7  # from which a chunk server can be asked to read past its cache
 MAX_RECOVERED = 1024  # chunks of a file in one part of its recovery
 MAX_REPLICA_PAGE = 224  # replicas with their descriptions in a page
 MAX_RANGES = 1024  # digests of ranges in a comparison of inventories

@@ -75,7 +75,7 @@ class Gets:
         ref = ChunkRef(request.file_id, request.index, request.generation)
         self._hosts[host] += 1
         try:
-            wanted = WantedRange(request.offset, request.length, from_disk=host == SERVERS)
+            wanted = WantedRange(request.offset, request.length, from_disk=request.from_disk or host == SERVERS)
             reading = await self._store.open_reader(ref, wanted)
         except BaseException:
             self._leave(host)

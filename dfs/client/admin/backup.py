@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+from attrs import evolve
+
 from dfs.client.admin.nodes import Operator
 from dfs.client.concurrency import pause
 from dfs.client.context import Context
@@ -93,16 +95,16 @@ class MetadataBackups:
                 return
 
     async def _read_back(self, info: m.FileInfo, opened: m.TablesOpened) -> int:
-        """Download and verify a backup.  Returns the length of the snapshot stream."""
+        """Download and verify a backup before an older one ends for it.  Returns the length of the snapshot stream."""
         from dfs.client.admin.backup_check import BackupCheck  # here, because it delays every command
 
-        runtime, check = self._context.runtime, BackupCheck(opened)
+        context, runtime, check = evolve(self._context, is_proof=True), self._context.runtime, BackupCheck(opened)
 
         async def take(piece: bytearray) -> None:
             await runtime.threads.run(check.receive, piece)
 
         try:
-            await download_to_stream(self._context, info, take, PARALLEL, Meter(runtime.reactor.seconds, None, None))
+            await download_to_stream(context, info, take, PARALLEL, Meter(runtime.reactor.seconds, None, None))
             check.finish()
         except ValueError as error:
             hint = "try again; if it fails again, look at `dfs status` and the leader's disk"

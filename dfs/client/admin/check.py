@@ -146,7 +146,8 @@ class DeepCheck:
     def __init__(
         self, context: Context, parallel: int, report: bool, confirm: Callable[[Part, Finding], Awaitable[bool]]
     ) -> None:
-        self._context, self._parallel, self._report, self._confirm = context, parallel, report, confirm
+        self._context = evolve(context, is_proof=True)
+        self._parallel, self._report, self._confirm = parallel, report, confirm
         self.replicas = 0
 
     async def take(self, batch: Sequence[Part]) -> list[list[Finding]]:

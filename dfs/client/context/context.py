@@ -142,6 +142,7 @@ class Context:
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
     fence: int = 0  # changes are refused once the file of this id has lost its name
+    is_proof: bool = False  # chunks are read from the disks of their servers, and not from a cache
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
     shunned: dict[str, float] = field(factory=dict)
     decoding_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(DECODING_MEMORY))

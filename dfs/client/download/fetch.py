@@ -84,6 +84,8 @@ class Fetch:
         wanted, short_circuit = self._wanted, self._context.short_circuit
         if short_circuit is None or not wanted.whole or wanted.length <= MAX_SMALL:  # the small ones are packed
             return False
+        if self._context.is_proof:
+            return False
         ticket = None if wanted.chunk.grant is None else await self._context.pool.ticket()
         for replica in self._ordered(replicas):
             try:

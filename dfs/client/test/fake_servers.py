@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, fail, succeed
@@ -14,7 +15,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import Cancelled, DFSError, Disconnected, ReplicaNotFound
-from dfs.protocol.interfaces import Block, IBlockSink, Identity, IIncomingStream, IPut
+from dfs.protocol.interfaces import LEVEL, Block, IBlockSink, Identity, IIncomingStream, IPut
 from dfs.protocol.values import PIECE, Role
 
 if TYPE_CHECKING:
@@ -173,6 +174,8 @@ class FakeStream:
 
 class FakeConnection:
     """A BULK connection."""
+
+    peer = SimpleNamespace(level=LEVEL)
 
     def __init__(self, server: FakeServer) -> None:
         self.server = server

@@ -362,7 +362,10 @@ class ChunkWritten:
 
 @record
 class GetChunk:
-    """Read ``length`` bytes of a chunk from ``offset``.  The stream covers whole 64 KiB pieces around them."""
+    """Read ``length`` bytes of a chunk from ``offset``.  The stream covers whole 64 KiB pieces around them.
+
+    :ivar from_disk: the read is a proof, so it must not come from the server's cache.
+    """
 
     file_id: FileId
     index: U32
@@ -370,6 +373,7 @@ class GetChunk:
     offset: U32
     length: U32
     grant: Readable = None
+    from_disk: Annotated[bool, Since(7)] = False
 
 
 @record
