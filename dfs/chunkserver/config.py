@@ -23,6 +23,7 @@ class ChunkServerConfig:
     :ivar marks: how much of the disk writes leave free.
     :ivar segment_size: a small disk gets shorter segments.
     :ivar compaction: the pause between two segments whose space is given back.
+    :ivar is_read_only: it changes nothing in its folder, which another server may be using.
     :ivar versions: the lowest and the highest version of the protocol that it speaks.
     """
 
@@ -45,6 +46,7 @@ class ChunkServerConfig:
     versions: tuple[int, int] = SPOKEN
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
     disk_keys: DiskKeys | None = None
+    is_read_only: bool = False
     disk_is_encrypted: bool = from_setting(options.DISK_IS_ENCRYPTED, true_for="yes")
     direct_writes: bool = from_setting(options.DIRECT_WRITES, true_for="on")
     all_hash: bool = from_setting(options.WRITE_HASH, true_for="all")

@@ -51,6 +51,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.keys import WARNING
+from dfs.disk.overlay import OverlayDisk
 from dfs.disk.probe import DOUBT, SOUND, Condition, DiskWatch, Probe
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.listen import ServerFactory
@@ -93,6 +94,7 @@ class ChunkServer(Service):
     def __init__(
         self, config: ChunkServerConfig, runtime: Runtime, disk: IDisk, on_fatal: Callable[[str], None] | None = None
     ) -> None:
+        disk = OverlayDisk(disk) if config.is_read_only else disk
         self.config, self.runtime, self.disk = config, runtime, disk
         self.ready: Deferred[ChunkServer] = Deferred()
         self.on_fatal = on_fatal
@@ -258,6 +260,8 @@ class ChunkServer(Service):
         if config.scrub_period:
             status.scrubber = Scrubber(runtime, store, config.scrub_period, lambda: service.streams > 0)
             self._upkeep.append(status.scrubber)
+        if config.is_read_only:
+            self._upkeep, status.scrubber, store.disk.on_short = [], None, []
         service.rebuilding = RebuildRequests(
             config.node, store, founding, runtime.reactor.seconds, lambda: status.heard, self._end_later
         )
@@ -377,7 +381,7 @@ class ChunkServer(Service):
 
     async def _at_rest(self) -> bool:
         """Whether no thread works in our folder any more; the lock of one that hangs goes with the process."""
-        if self.store is None:
+        if self.store is None or self.config.is_read_only:
             return True
         try:
             for work in self._upkeep:

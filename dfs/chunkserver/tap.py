@@ -23,6 +23,7 @@ from dfs.disk.direct import DirectDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING, DiskKeys, WrongKey
+from dfs.disk.overlay import OverlayDisk
 from dfs.disk.real import OpenFiles, RealDisk
 from dfs.protocol.connecting.floor import check_upgrade
 from dfs.protocol.errors import DFSError
@@ -67,12 +68,16 @@ class Options(DaemonOptions):
         ["config", None, None, "TOML file of settings."],
         *setting_flags(TABLE),
     ]
+    optFlags = [["read-only", None, "Only for `dfs serve --read-only`: keep all writes in memory."]]
 
     def check(self, settings: Settings) -> None:
         self.required("data", "advertise", "node-id")
         try:
             self.config = config_of(self, settings, os.environ.get("DFS_KEY_FILE"), RealDisk())
-            self.check_user(self.config.data, "identity")
+            if not self["read-only"]:
+                self.check_user(self.config.data, "identity")
+            elif self.parent is not None:  # in a real cluster it would acknowledge writes that it does not store
+                raise SettingError("--read-only is for `dfs serve` only; use `dfs serve --read-only DISK...`")
         except (RefusedStart, WrongKey, DFSError, DiskError) as error:
             refuse(str(error))
         config = self.config
@@ -81,7 +86,7 @@ class Options(DaemonOptions):
 
     def try_start(self) -> None:
         try:
-            self.is_new = check_start(self.config, RealDisk())
+            self.is_new = check_start(self.config, OverlayDisk(RealDisk()) if self["read-only"] else RealDisk())
         except (RefusedStart, SettingError) as error:
             refuse(str(error))
 
@@ -120,6 +125,7 @@ def config_of(options: Any, settings: Settings, key_file: str | None, disk: IDis
         meta=meta,
         key=key,
         disk_keys=disk_keys,
+        is_read_only=bool(options.get("read-only")),
         rack=check_rack(options["rack"] or ""),
         **values_for(ChunkServerConfig, settings),
     )

@@ -129,8 +129,9 @@ class Gateway(Service):
         if self._first:
             self._first.start()
         self._reporter.start([port.getHost() for port in self.ports])
-        self._directory.start()
-        self._notifier.start(self._reporter.name)
+        if not self.services.config.is_read_only:
+            self._directory.start()
+            self._notifier.start(self._reporter.name)
 
     def stopService(self) -> Deferred[None]:
         super().stopService()  # type: ignore[no-untyped-call]

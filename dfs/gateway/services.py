@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.logger import Logger
 
 from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
@@ -48,6 +48,7 @@ class GatewayConfig:
     ready_file: str = ""
     chunk_size: int | None = None
     disk_keys: DiskKeys | None = None
+    is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
     def bucket_of(self, host: str) -> str:
         """The bucket that a Host header names, "" where the path names it.  The longest domain counts."""
@@ -90,6 +91,7 @@ class Services:
         await self._follow_key_file()
         if self._client is None:
             options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)
+            options = evolve(options, short_circuit=not self.config.is_read_only)
             client = connect(self.config.meta, runtime=self.runtime, options=options)
             use_disk_keys(client, self.config.disk_keys)
             await client.__aenter__()

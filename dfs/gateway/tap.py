@@ -59,6 +59,7 @@ class Options(DaemonOptions):
         ["config", None, None, "TOML file of settings."],
         *setting_flags((META, REPLICATION, CHUNK_SIZE, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
     ]
+    optFlags = [["read-only", None, "Given by `dfs serve --read-only`: send no notices, and watch no provider."]]
 
     def check(self, settings: Settings) -> None:
         login, key_file = self._login()
@@ -79,6 +80,7 @@ class Options(DaemonOptions):
             memory=settings[GATEWAY_MEMORY],
             ready_file=os.path.abspath(self["ready-file"]) if self["ready-file"] else "",
             disk_keys=_disk_keys(),
+            is_read_only=bool(self["read-only"]),
         )
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")

@@ -64,6 +64,7 @@ class MetaConfig:
     write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)
     lowers_quorum: bool = False
     is_backed_up: bool = False
+    is_read_only: bool = False  # see dfs.metaserver.leader.read_only
     heartbeat_interval: float = from_setting(options.HEARTBEAT_INTERVAL)
     suspect_after: float = from_setting(options.SUSPECT_AFTER)
     dead_after: float = from_setting(options.DEAD_AFTER)

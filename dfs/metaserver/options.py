@@ -9,6 +9,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
+from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.startup import check_folder
@@ -74,6 +75,7 @@ class Options(DaemonOptions):
         ["join", "j", "Join a running cluster: wait for `dfs meta add`, and give its current members as --peers. "
          "The flag has no effect if the folder already belongs to a member."],
         ["invitations", None, "Give the cluster's key to machines that an admin invites; `dfs serve` sets this."],
+        ["read-only", None, "Only for `dfs serve --read-only`: the folder is a copy that is thrown away afterwards."],
     ]  # fmt: skip
 
     def check(self, settings: Settings) -> None:
@@ -121,6 +123,11 @@ class Options(DaemonOptions):
             protect=settings[PROTECT] == "on",
             **values_for(MetaConfig, settings),
         )
+        if self["read-only"]:
+            if self.parent is not None:  # by hand it would be given a real member's folder, which it changes
+                raise SettingError("--read-only is for `dfs serve` only; use `dfs serve --read-only DISK...`")
+            least = marks_of(0)  # so that it holds no large reserve in the temporary folder
+            config = evolve(config, is_read_only=True, scrub_period=0.0, marks=lambda total, tables: least)
         return evolve(config, heartbeat_interval=times.heartbeat, suspect_after=times.suspect)
 
 

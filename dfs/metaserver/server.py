@@ -101,7 +101,7 @@ class MetaServer(Service):
         self._service: MetaService | None = None
         self._leadership: Leadership | None = None
         self.rings = RingStore(runtime, disk, config.folder, config.cluster_key)
-        self._members = Members(config.peers)
+        self._members = Members(config.peers, is_fixed=config.is_read_only)
         self._alarms = Alarms()
         self._own_disk = OwnDisk(config, runtime, self._alarms, self._probed)
         self._own_tables = OwnTables(config, runtime, disk, self._alarms, self._own_disk, self._step_aside, self._fatal)

@@ -15,6 +15,7 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     metadata_disk  its part in `--metadata`: a disk with a member and no chunks
     joining     a new machine joins a cluster
     recover     goes on from a surviving metadata member
+    read_only   serves a copy of a member and the chunks, and changes nothing
     lost_tables when no member has tables, has them made anew if that loses nothing
 
     backups     has the metadata backed up when that is due

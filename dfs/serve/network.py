@@ -47,6 +47,13 @@ def why_not_free(place: Address) -> str:
     return ""
 
 
+def free_place(host: str) -> Address:
+    """With a port that the kernel chooses, so none of those above."""
+    with socket.socket(_family(host)) as probe:
+        probe.bind((host, 0))
+        return Address(host, probe.getsockname()[1])
+
+
 def endpoint(place: Address) -> str:
     """The description that the plugins' --listen takes."""
     escaped = place.host.replace(":", r"\:")

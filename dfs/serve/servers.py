@@ -34,6 +34,11 @@ class GatewayAddresses:
     https: Address | None
     flags: tuple[str, ...] = ()
 
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        https = [f"--https={network.endpoint(self.https)}"] if self.https else []
+        return f"--listen={network.endpoint(self.http)}", *https, *self.flags
+
     def url(self, host: str, is_secure: bool = False) -> str:
         place = self.https if is_secure and self.https else self.http
         shown = Address(host if place.host in (network.EVERYWHERE, "::") else place.host, place.port)
@@ -248,14 +253,12 @@ class Servers:
         return Wanted(record.member, "dfs-meta", arguments, (disk.path, own, self._member_starts), disk)
 
     def _gateway(self, row: int) -> Wanted:
-        machine, doors = self._machine, self.doors
+        machine = self._machine
         arguments = (
             f"--key-file={self._key_file.path}",
             f"--meta={','.join(machine.addresses)}",
-            f"--listen={network.endpoint(doors.http)}",
-            *([f"--https={network.endpoint(doors.https)}"] if doors.https else []),
             f"--advertise={machine.host}",
-            *doors.flags,
+            *self.doors.arguments,
             *([f"--ledger={self.ledger.text(row)}"] if self.ledger.is_shared else []),
         )
         if row:

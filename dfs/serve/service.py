@@ -222,17 +222,22 @@ class Service:
             where = ", ".join(too_old)
             return f"nothing is served, because dfs is too old on {where}: stop it there, upgrade it, and start it"
         recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.words])
+        look = ""
+        if any(record.member for _, record in machine.in_use()):
+            reading = shlex.join(["dfs", "serve", "--read-only", *machine.options.words])
+            look = f"`{reading}` shows the files meanwhile, and changes nothing. "
         for disk, record in machine.in_use():
             if record.recovery and recover.needs_owner(machine, record.recovery):
                 return (
                     f"nothing is served, because a recovery on {disk.path} was interrupted, and the other members may "
-                    f"have gone on since. Bring them back; or, if they are lost for good, run it again: {recovery}"
+                    f"have gone on since. {look}Bring the members back; or, if they are lost for good, run it again: "
+                    f"{recovery}"
                 )
         if machine.is_behind:
             absent = ", ".join(known.path for known in machine.absent().values()) or "its other disks"
             return (
                 "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "
-                f"Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
+                f"{look}Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
             )
         if obstacle := self._lost_tables.obstacle:
             return (
@@ -243,7 +248,7 @@ class Service:
             flag = shlex.join(["--metadata", left_out[0]])
             return (
                 f"nothing is served, because too few metadata members answer. Missing: {', '.join(missing)}. "
-                f"Start with {flag} again; or go on without it: {recovery}"
+                f"{look}Start with {flag} again; or go on without it: {recovery}"
             )
         if len(missing) == 1 and answering and self._steward.has_pair:
             return f"nothing is served, because {missing[0]} does not answer; the cluster will soon go on without it"
@@ -265,5 +270,5 @@ class Service:
             return "the metadata members find no leader: check the free space of their disks, and the firewall"
         return (
             f"nothing is served, because too few metadata members answer. Missing: {', '.join(missing)}. "
-            f"Bring them back; or, if they are lost for good, go on without them: {recovery}"
+            f"{look}Bring the members back; or, if they are lost for good, go on without them: {recovery}"
         )

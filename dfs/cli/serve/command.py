@@ -20,7 +20,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
-from dfs.cli.serve import install, invite
+from dfs.cli.serve import install, invite, read_only
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
@@ -172,6 +172,7 @@ def _flags(parser: Parser) -> None:
     )
     add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
+    add("--read-only", action="store_true", help="serve what these disks hold, even a minority, and change nothing")
     add("--recover", action="store_true", help="most metadata members are lost for good: go on from one, or a backup")
     add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
@@ -201,6 +202,8 @@ def _check(options: argparse.Namespace) -> None:
             raise UsageError(f"{path!r} is not a folder", "")
     if options.dir:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
+    if options.read_only:
+        read_only.check(options)
     if options.join == "":
         raise UsageError("--join is empty", NO_INVITATION)
     if options.recover and (options.join or options.install):
@@ -237,10 +240,12 @@ def _before(options: argparse.Namespace) -> None:
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     if not options.install:
         os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})
+        if options.read_only:
+            read_only.prepare(options)
         options.key_file, options.ready_file = KeyFile(), InheritedFile()
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
-        log = Log(options.verbose, settings[LOG_FORMAT] == "json")
+        log = Log(options.verbose, settings[LOG_FORMAT] == "json", options.read_only)
         processes = int(options.processes or DEFAULT_PROCESSES)
         gateways = int(options.gateway_processes or default_gateways(processes))
         options.ledger = Ledger.create(gateways, memory_file("ledger")) if gateways > 1 else Ledger()
@@ -299,6 +304,8 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     finish = (lambda code: None) if options.install else options.launcher.finish
     try:
         code = await _serve(options, settings, runtime)
+    except LauncherGone:
+        raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
     except CommandFailed as error:
         finish(error.exit_code)
         raise
@@ -315,6 +322,9 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     paths = tuple(options.names)
     keys, metadata = options.disk_keys, options.metadata or ""
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
+    if options.read_only:
+        doors = doors_of(options, address or network.EVERYWHERE, tell)
+        return await read_only.serve(options, given, doors, runtime, tell)
     machine = Machine(evolve(given, peers=options.peers or ()), runtime, tell)
     first = from_environment(os.environ, reads_minio=not options.install)
     for note in minio.notes(os.environ, [*options.variables, *first.variables]):
@@ -360,10 +370,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     replication = settings.chosen(REPLICATION)
     announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)
     os.chdir("/")  # the current folder may lie on a disk that is replaced later
-    try:
-        return await service.run(stop_signals(), not is_there, options.recover, announcer, peers)
-    except LauncherGone:
-        raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
+    return await service.run(stop_signals(), not is_there, options.recover, announcer, peers)
 
 
 SERVE = Command(serve, _flags, check=_check, before=_before)

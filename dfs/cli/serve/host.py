@@ -37,6 +37,7 @@ from dfs.disk.keys import WARNING
 from dfs.disk.real import OpenFiles
 from dfs.runtime.daemon import settle
 from dfs.runtime.errors import ThreadsStopped
+from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.logging import format_json
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
@@ -64,10 +65,12 @@ class Log:
     """Writes the log of each server under its name, on the standard error that the host inherited.
 
     :param is_verbose: changes of state too, and not only warnings and errors.
+    :param has_copied_member: its warnings are left out, because they are about a copy that lags behind the chunks.
     """
 
     is_verbose: bool
     is_json: bool
+    has_copied_member: bool = False
     _last: dict[str, tuple[str, float]] = field(factory=dict)
 
     def _repeats(self, name: str, text: str) -> bool:
@@ -84,6 +87,8 @@ class Log:
             event = {**event, "log_level": LogLevel.info, "log_failure": None, "log_format": "{words}", "words": words}
         level = event.get("log_level", LogLevel.info)
         if level < (LogLevel.info if self.is_verbose else LogLevel.warn):
+            return
+        if self.has_copied_member and disk_of(name) and not (self.is_verbose or event.get("log_failure")):
             return
         text = formatEvent(event)
         is_end = level is LogLevel.critical and text.startswith((f"{name} stops", f"{name} cannot start"))

@@ -48,6 +48,8 @@ FIND_SINGLE_COPIES = Advice(
 )
 SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
 BACK_UP = Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),))
+END_READ_ONLY = Advice("To change files, use the cluster itself: `dfs serve` without --read-only.")
+NAME_MORE_DISKS = Advice("See which files are affected, and name more of the disks.", commands=(("dfs", "fsck"),))
 CHECK_DISK = Advice("Check the disk, or replace it.")
 CURES = {
     ProblemKind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
@@ -251,7 +253,7 @@ def regain_majority(layout: Layout) -> list[Advice]:
     paths |= {member.disk: member.path for member in voters if is_metadata_disk(member.disk)}
     if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
         host = left[0].host
-        text = f"Only if that is lost for good, run this on {layout.machine_name(host)}."
+        text = f"Only if what is missing is lost for good, run this on {layout.machine_name(host)}."
         reason = "It goes on from the metadata there, which may lack the last changes. What is missing must stay off."
         here = [member.disk for member in left if member.host == host]
         words = [paths[name] for name in here if not is_metadata_disk(name)]
@@ -261,6 +263,9 @@ def regain_majority(layout: Layout) -> list[Advice]:
         if any(each.is_encrypted and each.host == host for each in servers):
             words += ["--disk-key-file", "KEY_FILE"]
             reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
+        look = f"To read the files meanwhile, run this on {layout.machine_name(host)}."
+        how = "It changes nothing. Name the machine's other disks too, and a free port with --gateway."
+        todo.append(Advice(look, how, (("dfs", "serve", "--read-only", *words),)))
         todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *words),)))
     return todo
 

@@ -187,6 +187,11 @@ class Health:
     trash: TrashState | None = None
 
     @property
+    def is_read_only(self) -> bool:
+        """Whether this is a past state, served by `dfs serve --read-only`."""
+        return any(problem.kind is ProblemKind.READ_ONLY for problem in self.problems)
+
+    @property
     def counted_ago(self) -> float:
         """Seconds since the chunks were counted for ``survives``, or 0 if nothing has changed since."""
         return self.census.age_ms / 1000 if self.census else 0.0

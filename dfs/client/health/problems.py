@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from attrs import evolve
+
 from dfs.client.health import advice
 from dfs.client.health.answer import Problem, Room, Tone
 from dfs.client.health.facts import Facts
@@ -60,6 +62,11 @@ class _Finder:
         too_old = [*self._refused_as_too_old()]
         if self._facts.leader is None:
             return [*too_old, self._no_leader(), *self._other_alarms()]
+        if state := self._take("", Kind.READ_ONLY):  # nothing heals here, and the disks that were not named may be well
+            effect = "Later changes are not shown, and nothing can be changed."
+            why = "The disks that are served have too few of their copies or shards."
+            lacking = [evolve(each, effect=why, advice=(advice.NAME_MORE_DISKS,)) for each in self._unreadable()]
+            return [Problem(Kind.READ_ONLY, "", Tone.DOUBT, state, effect, (advice.END_READ_ONLY,)), *lacking]
         hardware = [*too_old, *self._machines_and_disks(), *self._members()]
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)

@@ -88,7 +88,7 @@ def is_full(facts: Facts) -> bool:
 def can_upload(facts: Facts) -> bool | None:
     if facts.healing is None:
         return None if facts.leader or facts.followed else False
-    if has_too_few_disks(facts) or is_full(facts):
+    if has_too_few_disks(facts) or is_full(facts) or any(each.kind == ProblemKind.READ_ONLY for each in facts.alarms):
         return False
     troubled = _troubled(facts)
     takers = sum(disk.is_working and disk.free > 0 and disk.name not in troubled for disk in facts.layout.disks)

@@ -16,7 +16,8 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
 NEWS = (
-    Kind.NO_LEADER, Kind.TOO_OLD, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING
+    Kind.NO_LEADER, Kind.TOO_OLD, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING,
+    Kind.READ_ONLY,
 )  # fmt: skip
 """The problems that matter more to an owner than what the files survive."""
 
@@ -31,6 +32,9 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         return Verdict(news.tone, headline, joined(why, "Stored files stay on the disks."), news)
     shortage, doubt = _shortage(facts), _doubt(facts)
     readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
+    if news is not None and health.is_read_only:
+        lacking = (each.summary for each in health.problems if each is not news)
+        return Verdict(news.tone, news.summary, joined(news.effect, readable, *lacking), news)
     if news is not None and not (shortage and news.tone is Tone.DOUBT):
         headline, effect = _split(news)
         is_whole = not shortage and health.survives is not None and health.can_read

@@ -38,6 +38,7 @@ from dfs.metaserver.background import (
 )
 from dfs.metaserver.cluster import disk_space
 from dfs.metaserver.cluster.identity import members as pinned_members
+from dfs.metaserver.leader import read_only
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.services import Services
@@ -98,7 +99,7 @@ class Leadership:
         self.leader = Leader(services, term)
         self.leader.periodic = {
             name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
-            for name, (interval, round) in JOBS.items()
+            for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
         }
         self._loading: Deferred[None] | None = None
 
@@ -135,6 +136,8 @@ class Leadership:
     async def _load(self) -> None:
         leader, services = self.leader, self.leader.services
         database = services.database
+        if services.config.is_read_only:
+            await read_only.begin(services)
         await database.look(lambda _: services.machine.take_events())  # what they say is in the tables, read next
         if not await database.look(founding.is_begun):
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)

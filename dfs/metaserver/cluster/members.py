@@ -10,15 +10,19 @@ class Members(Mapping[str, str]):
     """Addresses by name, in order of names.
 
     :param known: as the flags name them; Raft says more as soon as it has started.
+    :param is_fixed: Raft says nothing.  A new only voter tells the former members that they are removed, and a copy
+        that did so would end the cluster that it was copied from.
     """
 
-    def __init__(self, known: Mapping[str, str]) -> None:
-        self._known = dict(known)
+    def __init__(self, known: Mapping[str, str], is_fixed: bool = False) -> None:
+        self._known, self._is_fixed = dict(known), is_fixed
         self._addresses = dict(sorted(known.items()))
         self._since: dict[str, float] = {}
 
     def changed(self, contacts: Mapping[str, str], now: float) -> None:
         """The members now; one without an address keeps that of the flags, and is left out if there is none."""
+        if self._is_fixed:
+            return
         self._since = {name: self._since.get(name, now) for name in contacts if name not in self._known}
         found = {name: contact or self._known.get(name, "") for name, contact in sorted(contacts.items())}
         self._addresses = {name: address for name, address in found.items() if address}

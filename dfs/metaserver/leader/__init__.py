@@ -15,5 +15,6 @@
     space.py          whether space is on its way back
     trash.py          why the trash ends early, and what the owner is told
     activity.py       what healing did, for the log of events
+    read_only.py      what differs under `dfs serve --read-only`
     periodic.py       how a periodic job runs
 """

@@ -20,6 +20,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.database import not_leader, translate
+from dfs.metaserver.leader import read_only
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.at_rest import AtRestRequests
 from dfs.metaserver.requests.backups import BackupRequests
@@ -213,6 +214,8 @@ class MetaService:
         handler = self._handlers.get(type(request))
         if handler is None:
             raise UnknownRequest(f"a metadata server does not serve {type(request).__name__}")
+        if self.services.config.is_read_only:
+            read_only.check(request)
         return handler(peer, request, user)
 
     def put_opened(

@@ -43,6 +43,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
+    READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
     CLOCK = "clock"  # none
     CLONE = "clone"  # the chunk server
     OUTDATED_FOLDER = "outdated-folder"  # the chunk server

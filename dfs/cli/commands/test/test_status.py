@@ -72,6 +72,7 @@ class StatusTests(SynchronousTestCase):
 
     def test_versions(self) -> None:
         """Versions are shown only while they differ, also under a leader that is too old to tell any."""
+        self.world.run(1.0)  # a chunk server tells its version only after it has registered
         seen = self.look()
         document = seen.document()
         self.assertEqual({each["version"] for each in document["meta"] + document["chunk_servers"]}, {__version__})

@@ -14,6 +14,7 @@ from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING, Scheme
 
+WAYS = ("read-only", "recover")
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
 
 
@@ -522,7 +523,7 @@ class AdviceTests(SynchronousTestCase):
         for kind in ("disks", "members"):
             sealed = {kind: tuple(evolve(each, is_encrypted=True) for each in getattr(given.layout, kind))}
             found = commands(evolve(given, layout=evolve(given.layout, **sealed)))
-            self.assertEqual(found, ["dfs serve --recover /mnt/3 --disk-key-file KEY_FILE"])
+            self.assertEqual(found, [f"dfs serve --{way} /mnt/3 --disk-key-file KEY_FILE" for way in WAYS])
 
     def test_lost_files_do_not_heal(self):
         """Nothing promises healing while files cannot be read, and a disk that was replaced is asked back."""
@@ -617,7 +618,7 @@ class AdviceTests(SynchronousTestCase):
 
     def test_recovery(self):
         """It is offered for a member that answers, and only while no majority does."""
-        self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), ["dfs serve --recover /mnt/3"])
+        self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), [f"dfs serve --{way} /mnt/3" for way in WAYS])
         self.assertEqual(commands(served(silent=[0], **NO_LEADER)), [])
         (problem,) = unreachable(judge(served()), "no answer").problems
         self.assertEqual([each.commands for each in problem.advice], [(), ()])

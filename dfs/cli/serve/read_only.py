@@ -1,0 +1,91 @@
+"""The command's part in `dfs serve --read-only`: the temporary folder, and what the start prints."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import secrets
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.output import print_json, printable
+from dfs.cli.serve.launcher import LauncherGone
+from dfs.client import logins
+from dfs.client.health import Health
+from dfs.client.health.words import joined
+from dfs.disk.real import RealDisk
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.supervisor import stop_signals
+from dfs.serve import network
+from dfs.serve.machine import ServeOptions
+from dfs.serve.read_only import ReadOnlyCluster
+from dfs.serve.servers import GatewayAddresses
+from dfs.serve.system import RealSystem
+
+REFUSED = ("join", "peers", "install", "recover", "existing", "mirror", "name", "meta", "gateway_processes")
+
+
+def check(options: argparse.Namespace) -> None:
+    """Raises UsageError for a flag that cannot be obeyed."""
+    for name in filter(partial(getattr, options), REFUSED):
+        raise UsageError(f"--read-only does not go with --{name.replace('_', '-')}", "leave out one of them")
+
+
+def prepare(options: argparse.Namespace) -> None:
+    """Name the temporary folder.  It comes before the servers' processes are forked, which keep their state there."""
+    parent = os.path.realpath(os.environ.get("TMPDIR") or tempfile.gettempdir())
+    for path in filter(None, (*options.names, options.metadata)):
+        if f"{parent}/".startswith(os.path.join(os.path.realpath(path), "")):
+            raise CommandFailed(f"the temporary folder {parent} lies in {path}", "set TMPDIR to another one", 2)
+    options.scratch = os.environ["DFS_STATE"] = os.path.join(parent, f"dfs-read-only-{secrets.token_hex(4)}")
+    options.gateway_processes = "1"
+
+
+async def serve(
+    options: argparse.Namespace, given: ServeOptions, doors: GatewayAddresses, runtime: Runtime,
+    tell: Callable[[str], None],
+) -> int:  # fmt: skip
+    """Raises CommandFailed, LauncherGone."""
+    signals, folder = stop_signals(), options.scratch
+    if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # a closed terminal must not leave the copy behind
+        signal.signal(signal.SIGHUP, lambda number, _: signals.append(number))
+    cluster = ReadOnlyCluster(given, RealSystem(), options.launcher, runtime, signals, tell)
+    await cluster.find_disks()
+    try:
+        os.mkdir(folder, 0o700)
+    except OSError as error:
+        raise CommandFailed(f"cannot make {folder}: {error.strerror}", "set TMPDIR to a folder of yours") from error
+    try:
+        await cluster.start_member(RealDisk(), folder, options.key_file)
+        host, login = given.address or network.own_address(), os.path.join(folder, logins.ADMIN_FILE)
+        logins.write(cluster.login, login)
+        urls = [doors.url(host), *([doors.url(host, is_secure=True)] if doors.https else [])]
+        await cluster.serve(doors, host, partial(_announce, urls, login, cluster.source, options.json))
+    finally:
+        with suppress(LauncherGone):
+            await cluster.stop()
+        shutil.rmtree(folder, ignore_errors=True)
+    return 0
+
+
+def _announce(urls: list[str], login: str, source: str, is_json: bool, health: Health) -> None:
+    """Only DFS_LOGIN leads here.  A saved login still names the cluster itself, whose chunk servers also own the
+    sockets of short-circuit reads."""
+    state = joined(health.verdict.headline, health.verdict.detail)
+    if is_json:
+        print_json({"urls": urls, "login": login, "metadata": source, "state": state})
+    else:
+        print(f"S3       {'  and  '.join(urls)}")
+        print(f"command  export DFS_LOGIN={shlex.quote(login)} DFS_SHORT_CIRCUIT=off")
+        print('keys     eval "$(dfs login --s3)"  (after that line)')
+        print(f"console  {urls[0]}/_console/  (`dfs console` signs you in, after that line)")
+        print(printable(f"metadata from {source}"))
+        print(printable(state))
+    sys.stdout.flush()

@@ -1,0 +1,73 @@
+"""A member that serves a throwaway copy of a member's folder, for `dfs serve --read-only`.
+
+Its own tables do change: chunk servers register, and their inventories correct the record.  But it refuses what a
+client would change, runs no job that ends or moves anything, and neither dials nor names a server of the cluster that
+it was copied from (see also dfs.metaserver.cluster.members).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Mapping
+from datetime import datetime
+from typing import Any
+
+from dfs.metaserver.apply.answers import Changed, NodeRegistered
+from dfs.metaserver.apply.commands import EndMaintenance, NodeDied, RegisterNode
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.records import NodeRecord
+from dfs.protocol import messages as m
+from dfs.protocol.errors import Forbidden
+from dfs.protocol.messages import table
+
+Round = Callable[[Leader], Coroutine[Any, Any, bool]]
+
+JOBS = ("table changes", "failure detector", "census", "cluster time")
+"""Those of a leader that only keep its own picture up to date."""
+
+NOWHERE = "255.255.255.255:1"
+"""The kernel refuses a connection to it without sending anything."""
+
+_HARMLESS = frozenset((
+    m.Register, m.Heartbeat, m.Inventory, m.CompareInventory, m.ReportHealth, m.ReportDamage, m.GetUnderstood,
+    m.GetRoom, m.GetRing, m.GetProtection, m.GetTemporaryKey,
+))  # fmt: skip
+_OF_UPLOADS = frozenset((m.AllocateChunks, m.ReplaceChunk, m.CommitShards, m.RenewLease))
+
+
+async def _rest(leader: Leader) -> bool:
+    return False
+
+
+def jobs(usual: Mapping[str, tuple[float, Round]]) -> dict[str, tuple[float, Round]]:
+    """A leader's periodic jobs.  All stay, so that they can be woken, but most do nothing."""
+    return {name: job if name in JOBS else (3600.0, _rest) for name, job in usual.items()}
+
+
+def check(request: object) -> None:
+    """Raises Forbidden if the request is a change."""
+    kind = type(request)
+    if kind in _OF_UPLOADS or (table.rights_of(kind).changes and kind not in _HARMLESS):
+        raise Forbidden("nothing can be changed, because the disks are served with `dfs serve --read-only`")
+
+
+async def begin(services: Services) -> None:
+    """Tell from when the state is, and record every chunk server as dead and without an address.  Those of the named
+    disks then register again.  It must come before any other command.  Raises DFSError, RaftError."""
+    database = services.database
+    head = await database.look(queries.head)
+    if not any(alarm.kind == m.ProblemKind.READ_ONLY for alarm in services.alarms.present(services.roster)):
+        when = "an unknown time"
+        if head is not None and head.wall_offset_ms:
+            when = f"{datetime.fromtimestamp((head.time_ms + head.wall_offset_ms) / 1000).astimezone():%F %T %Z}"
+        services.alarms.set(m.ProblemKind.READ_ONLY, "", f"the disks are served read-only, in their state of {when}")
+    nodes: list[tuple[int, NodeRecord]] = []
+    while page := await database.look(queries.nodes_page, nodes[-1][0] if nodes else 0):
+        nodes += page
+    for number, _ in nodes:  # first, because a name is taken only from the dead
+        await database.propose(EndMaintenance(number, lapsed=False), Changed)
+        await database.propose(NodeDied(number), Changed)
+    for number, node in nodes:
+        await database.propose(RegisterNode(node.name, node.incarnation, NOWHERE, node.rack), NodeRegistered)
+        await database.propose(NodeDied(number), Changed)

@@ -1,0 +1,306 @@
+"""`dfs serve --read-only`: serve what some disks hold, and change nothing on them.
+
+The newest member's folder is copied to a private temporary folder, and the copy becomes the only voter.  The chunk
+servers keep the writes of their start in memory (:mod:`dfs.disk.overlay`).  All servers get ports that the cluster does
+not know, and no lock is taken.  So the cluster may run beside them, and no second history arises on its disks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
+
+from attrs import evolve, frozen
+
+from dfs.client.api import ClientOptions, connect
+from dfs.client.concurrency import pause
+from dfs.client.errors import DFSError
+from dfs.client.health import Health
+from dfs.disk import failed_sync
+from dfs.disk.errors import DiskError, DiskFull, NotFound
+from dfs.disk.interfaces import IDisk
+from dfs.disk.overlay import OverlayDisk
+from dfs.metaserver.damaged_tables import was_damaged
+from dfs.protocol.security.logins import Login, admin_login
+from dfs.protocol.security.ring import Ring
+from dfs.protocol.values import NodeState
+from dfs.raft.errors import RaftError, StorageCorrupt
+from dfs.raft.survivor import LogEnd, go_on_alone, log_end
+from dfs.runtime.address import Address
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
+from dfs.runtime.timeout import deadline
+from dfs.serve import network
+from dfs.serve.contents import NO_KEY, FolderContents, look
+from dfs.serve.disk import HANGS_AFTER
+from dfs.serve.launching import STOP_TIMEOUT, IKeyFile, ILauncher, Start
+from dfs.serve.machine import ServeOptions
+from dfs.serve.record import DiskRecord
+from dfs.serve.servers import GATEWAY, GatewayAddresses
+from dfs.serve.system import Folder, ISystem
+
+POLL = 0.1
+PIECE = 1 << 20
+TRIES = 20
+"""To copy a member that runs."""
+
+COUNT_TIMEOUT = 30.0
+"""Seconds after which a start is announced although a disk is still being opened, or the leader still counts."""
+
+
+@frozen
+class NamedDisk:
+    """:ivar is_plain: see FolderContents."""
+
+    path: str
+    folder: Folder
+    record: DiskRecord
+    is_plain: bool
+
+    @property
+    def member_folder(self) -> str:
+        return f"{self.folder.root}/{METADATA}"
+
+
+@frozen
+class Member:
+    disk: NamedDisk
+    end: LogEnd
+    is_sound: bool
+
+
+def newest_first(members: Sequence[Member]) -> list[Member]:
+    """The order in which they are tried."""
+    return sorted(members, key=lambda each: (each.is_sound, each.end.term, each.end.index), reverse=True)
+
+
+def inspect(disk: NamedDisk) -> Member:
+    """Blocks.  Raises RaftError, DiskError."""
+    for _ in range(TRIES - 1):
+        with suppress(StorageCorrupt, NotFound):  # a log that is being written may look so
+            return _inspect(disk)
+    return _inspect(disk)
+
+
+def _inspect(disk: NamedDisk) -> Member:
+    files, folder = disk.folder.files, disk.member_folder
+    end = log_end(OverlayDisk(files), f"{folder}/raft", disk.record.recovery is not None)
+    return Member(disk, end, not was_damaged(files, folder))
+
+
+# ---- the copy
+
+
+def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stopping: Callable[[], bool]) -> None:
+    """Make ``target`` the folder of an only member with this name.  Blocks.  Raises RaftError, DiskError.
+
+    The original may run.  The copy of its tables is what a kill would have left at one moment, because a pass has found
+    no file changed.  The log is copied after them, so it has all that they lack."""
+    files, source = disk.folder.files, disk.member_folder
+
+    def copy(path: str) -> None:
+        scratch.make_folders(f"{target}/{path}".rpartition("/")[0])
+        with closing(files.open(f"{source}/{path}", writable=False)) as old:
+            with closing(scratch.open(f"{target}/{path}", create=True)) as new:
+                new.truncate(0)
+                while not is_stopping() and (piece := old.pread(PIECE, offset := new.size())):
+                    new.pwrite([piece], offset)
+
+    scratch.remove_tree(target)
+    copied: dict[str, tuple[int, float, int]] = {}
+    for _ in range(TRIES):
+        with suppress(NotFound):
+            if (found := dict(_versions(files, source, "tables"))) == copied:
+                break
+            for path in copied.keys() - found.keys():
+                scratch.unlink(f"{target}/{path}")
+                del copied[path]
+            for path in [path for path, version in found.items() if copied.get(path) != version]:
+                copy(path)
+                copied[path] = found[path]
+    else:
+        raise DiskError(f"{source}/tables", "they are missing, or change faster than they can be copied")
+    for left in reversed(range(TRIES)):
+        try:
+            scratch.remove_tree(f"{target}/raft")
+            for path in sorted(dict(_versions(files, source, "raft")), key=lambda path: ("/log-" in path, path)):
+                copy(path)
+            go_on_alone(scratch, f"{target}/raft", name, b"")
+            return
+        except (StorageCorrupt, NotFound):
+            if not left or is_stopping():
+                raise
+
+
+def _versions(files: IDisk, root: str, folder: str) -> Iterator[tuple[str, tuple[int, float, int]]]:
+    """The files below a folder, each with what changes when it is written."""
+    for name in files.list_folder(f"{root}/{folder}"):
+        found = files.stat(f"{root}/{folder}/{name}")
+        if found.is_folder:
+            yield from _versions(files, root, f"{folder}/{name}")
+        elif not name.startswith(failed_sync.STEM):
+            yield f"{folder}/{name}", (found.length, found.modified, found.modified_ns)
+
+
+# ---- the servers
+
+
+class ReadOnlyCluster:
+    """No server is started again.  The end of the member or of the gateway ends all.
+
+    :ivar disks: those that are served.
+    :ivar source: the path of the disk whose metadata is served.
+    :param signals: gets an element when it is time to stop.
+    """
+
+    def __init__(
+        self, options: ServeOptions, system: ISystem, launcher: ILauncher, runtime: Runtime, signals: Sequence[int],
+        tell: Callable[[str], None],
+    ) -> None:  # fmt: skip
+        self.disks: list[NamedDisk] = []
+        self.source = ""
+        self._options, self._system, self._launcher, self._runtime = options, system, launcher, runtime
+        self._signals, self._tell = signals, tell
+        self._host = options.address or network.LOOPBACK
+        self._key, self._key_path, self._meta = b"", "", ""
+        self._starts: list[Start] = []  # the member is the first
+
+    @property
+    def login(self) -> Login:
+        return evolve(admin_login(self._key), meta=(self._meta,))
+
+    async def find_disks(self) -> None:
+        """Raises CommandFailed."""
+        found = [await self._look(path) for path in self._options.folders]
+        complaints = []
+        for seen in found:
+            if seen.folder is None or seen.record is None or seen.record.is_retired:
+                complaints.append(f"{seen.path} {seen.problem or 'is no disk of a cluster'}")
+            elif twin := next((each for each in self.disks if each.record.name == seen.record.name), None):
+                complaints.append(f"{seen.path} holds the same disk as {twin.path}")
+                if twin.path != seen.path:
+                    raise CommandFailed(complaints[-1], "name only the one that you want to read", 2)
+            else:
+                self.disks.append(NamedDisk(seen.path, seen.folder, seen.record, seen.is_plain))
+        for other in (each for each in self.disks if each.record.cluster != self.disks[0].record.cluster):
+            message = f"{self.disks[0].path} and {other.path} belong to different clusters"
+            raise CommandFailed(message, "name the disks of one cluster", 2)
+        if not (keys := [seen.key for seen in found if seen.key]):
+            raise CommandFailed("; ".join([*complaints, *(f"{each.path} {NO_KEY}" for each in self.disks)]), "", 2)
+        self._key = max(keys, key=lambda key: Ring.decode(key).version)
+        for complaint in complaints:
+            self._tell(complaint)
+
+    async def _look(self, path: str) -> FolderContents:
+        runtime = self._runtime
+        work = runtime.threads.lane(f"disk {path}").run(look, self._system, path, runtime, self._options.disk_keys)
+        try:
+            seen: FolderContents = await deadline(work, HANGS_AFTER, runtime.reactor)
+        except DeadlineExceeded:
+            return FolderContents(path, problem="does not answer")
+        return seen
+
+    async def start_member(self, scratch: IDisk, folder: str, key_file: IKeyFile) -> None:
+        """On a copy, in this folder, of the newest one that can be used.  Raises CommandFailed, LauncherGone."""
+        key_file.put(self._key)
+        self._key_path, members = key_file.path, []
+        for disk in (each for each in self.disks if each.record.member):
+            try:
+                members.append(await self._runtime.threads.run(inspect, disk))
+            except (RaftError, DiskError) as error:
+                self._tell(f"the metadata on {disk.path} cannot be used: {error}")
+        for member in newest_first(members):
+            if not (why := await self._try(member.disk, scratch, f"{folder}/{METADATA}")) or self._signals:
+                self.source = member.disk.path
+                return
+            self._tell(f"the metadata on {member.disk.path} cannot be used: {why}")
+        hint = "name a disk with a sound `metadata` folder too; only --recover loads a backup, and it writes"
+        raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
+
+    async def _try(self, disk: NamedDisk, scratch: IDisk, target: str) -> str:
+        """Returns why it failed, or ""."""
+        name = member_name(disk.record.name, disk.record.member_number + 1)
+        try:
+            await self._runtime.threads.run(copy_member, disk, scratch, target, name, lambda: bool(self._signals))
+        except DiskFull as error:
+            message = f"there is no room for a copy of the metadata in {target}"
+            raise CommandFailed(message, "set TMPDIR to a folder with more") from error
+        except (RaftError, DiskError) as error:
+            return str(error)
+        place = network.free_place(self._host)
+        self._meta = str(place)
+        flags = f"--peers={name}={place}", "--join", "--invitations", "--store=auto"
+        self._starts = [member := self._start(name, "dfs-meta", target, place, flags)]
+        while not (member.has_ended or self._signals):
+            if (health := await self._health()) and health.is_read_only and health.healing is not None:
+                break
+            await self._pause()
+        return member.words if member.has_ended else ""
+
+    def _start(self, name: str, plugin: str, folder: str, place: Address, flags: Sequence[str]) -> Start:
+        own = f"--node-id={name}", f"--data={folder}", f"--listen={network.endpoint(place)}", f"--advertise={place}"
+        return self._launcher.start(name, plugin, (*own, f"--key-file={self._key_path}", "--read-only", *flags))
+
+    async def serve(self, doors: GatewayAddresses, host: str, announce: Callable[[Health], None]) -> None:
+        """Until a signal comes.  Raises CommandFailed, LauncherGone.
+
+        :param host: the address under which others reach the gateway.
+        """
+        meta, seconds = f"--meta={self._meta}", self._runtime.reactor.seconds
+        for disk in (each for each in self.disks if each.record.has_chunks and not self._signals):
+            flags = meta, "--short-circuit=off", *(["--disk-key-file="] if disk.is_plain else [])
+            place = network.free_place(self._host)
+            self._starts.append(self._start(disk.record.name, "dfs-chunk", f"{disk.path}/{CHUNKS}", place, flags))
+        end = seconds() + COUNT_TIMEOUT
+        while not self._signals and seconds() < end and not self._is_counted(await self._health()):
+            await self._watch()
+        flags = f"--key-file={self._key_path}", meta, f"--advertise={host}", "--read-only", *doors.arguments
+        self._starts.append(self._launcher.start(GATEWAY, "dfs-s3", flags))
+        while not self._signals and not ((health := await self._health()) and await self._has_gateway()):
+            await self._watch()
+        if not self._signals and health is not None:
+            announce(health)
+        while not self._signals:
+            await self._watch(5 * POLL)
+
+    def _is_counted(self, health: Health | None) -> bool:
+        if health is None or health.census is None or health.counted_ago:
+            return False
+        alive = {disk.name for disk in health.layout.disks if disk.state is not NodeState.DEAD}
+        return alive.issuperset(each.name for each in self._starts[1:]) and health.layout.has_all_reports
+
+    async def _health(self) -> Health | None:
+        options = ClientOptions(patience=1.0, short_circuit=False, login=self.login)
+        with suppress(DFSError):
+            async with connect([self._meta], runtime=self._runtime, options=options) as client:
+                return await client.monitor.health()
+        return None
+
+    async def _has_gateway(self) -> bool:
+        with suppress(DFSError):
+            async with connect([self._meta], runtime=self._runtime, options=ClientOptions(login=self.login)) as client:
+                return bool(await client.monitor.gateways())
+        return False
+
+    async def _pause(self, seconds: float = POLL) -> None:
+        await pause(self._runtime.reactor, seconds)
+        self._launcher.poll()
+
+    async def _watch(self, seconds: float = POLL) -> None:
+        """Raises CommandFailed."""
+        await self._pause(seconds)
+        for start in [each for each in self._starts if each.has_ended and not self._signals]:
+            if start is self._starts[0] or start.name == GATEWAY:
+                raise CommandFailed(f"{start.name} has ended: {start.words}")
+            self._tell(f"{start.name} is not served: {start.words}")
+            self._starts.remove(start)
+
+    async def stop(self) -> None:
+        """The gateway first, and the member last.  Raises LauncherGone."""
+        end = self._runtime.reactor.seconds() + STOP_TIMEOUT
+        for start in reversed(self._starts):
+            if not start.has_ended:
+                self._launcher.stop(start)
+            while not start.has_ended and self._runtime.reactor.seconds() < end:
+                await self._pause(POLL / 5)

@@ -1,0 +1,60 @@
+"""Which member `dfs serve --read-only` serves, and its copy.  The doors are tried in dfs.test.functional."""
+
+from dfs.raft.survivor import log_end
+from dfs.runtime.errors import CommandFailed
+from dfs.serve import read_only
+from dfs.serve.machine import ServeOptions
+from dfs.simulation.cluster.disk_view import paths, peek
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+from dfs.simulation.world.disk import SimulatedDisk
+
+
+class ReadOnlyTests(ServeCase):
+    def disks(self, nas, *named):
+        runtime = nas.host.runtime
+        cluster = read_only.ReadOnlyCluster(ServeOptions(named), nas.system, nas.launcher, runtime, (), nas.told.append)
+        self.do(cluster.find_disks())
+        return cluster.disks
+
+    def test_newest_member(self):
+        """Of two members, the one that has missed no change is copied, and its disk stays as it is."""
+        nas = self.machine(3)
+        nas.pull(ONE)
+        self.wait(5.0)
+        self.store()
+        nas.kill()
+        nas.host.restart()
+        nas.mount(ONE)
+        files, scratch = nas.drives[TWO].files, SimulatedDisk()
+        before = {path: peek(files, path) for path in paths(files, ROOT)}
+        newest, stale = read_only.newest_first([read_only.inspect(each) for each in self.disks(nas, ONE, TWO)])
+        self.assertEqual((newest.disk.path, stale.disk.path), (TWO, ONE))
+        read_only.copy_member(newest.disk, scratch, "/copy", "copy", lambda: False)
+        self.assertEqual(log_end(scratch, "/copy/raft").configuration.voters, ("copy",))
+        self.assertEqual({path: peek(files, path) for path in paths(files, ROOT)}, before)
+
+    def test_tables_change_meanwhile(self):
+        """A file that the running member writes during the copy is copied again."""
+        nas = self.machine(1)
+        (disk,), scratch, changes = self.disks(nas, ONE), SimulatedDisk(), [b"later", b"latest one"]
+        file = disk.folder.files.open(f"{disk.member_folder}/tables/A", create=True)
+
+        def write():
+            if changes and scratch.exists("/copy/tables/STORE"):
+                file.pwrite([changes.pop(0)], 0)
+
+        read_only.copy_member(disk, scratch, "/copy", "copy", write)
+        self.assertEqual(peek(scratch, "/copy/tables/A"), b"latest one")
+
+    def test_twins(self):
+        """A disk and its copy are refused, because the order of the folders must not choose between them."""
+        nas = self.machine(1)
+        nas.system.mounts[THREE] = nas.drives[ONE].files
+        self.assertIn("holds the same disk", str(self.assertRaises(CommandFailed, self.disks, nas, ONE, THREE)))
+
+    def test_advice(self):
+        """A start without a majority advises it before --recover."""
+        nas = self.machine(3)
+        self.boot(nas, ONE)
+        self.assertRegex(nas.told[-1], "`dfs serve --read-only /mnt/1 .* dfs serve --recover /mnt/1")
