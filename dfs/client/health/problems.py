@@ -28,7 +28,7 @@ OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METAD
 FOR_CAUSE = {
     TrashCause.DISKS: "for lack of space on the disks",
     TrashCause.TABLES: "for lack of room for the metadata",
-    TrashCause.SETTING: "because of DFS_TRASH_FILES",
+    TrashCause.SETTING: "because of a limit that was set",
 }
 NOT_SERVED = "No file can be read or stored."
 
