@@ -1,62 +1,73 @@
-"""A member's folder, made from a backup of the metadata or from nothing (doc/adr/metadata-backup.md).
+"""The folder of a recovery's member, made from another member, from a backup or from nothing (doc/adr/lineage.md).
 
-The chunk servers know more than the backup.  So its tables lose all that the lost history may have overtaken:
+The chunk servers may know more than that base.  So its tables lose all that the lost history may have overtaken:
 
-- chunk servers, and what they hold.  Each registers anew, and its inventory tells, as after a rebuild.  No replica is
-  counted on that is gone, and no order to trim is left;
+- of a backup, the chunk servers and what they hold.  Each registers anew, and its inventory tells, as after a rebuild.
+  No replica is counted on that is gone, and no order to trim is left;
 - uploads and open ranges of ids.  They would expire, and take the files along that they have become since;
 - the ends of the trash, of open multipart uploads, and of files by expiry rules;
 - numbers of copies that are lower than those found.
 
-The first entry of its log is SkipIds, as after any recovery.  That also stops the mirrors.
+The first entry of its log is SkipIds, which also stops the mirrors.
 
 Garbage stays, because a file that has ended never returns.  Everything here blocks, and memory holds one page.
 """
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing
+from contextlib import ExitStack, closing
+from itertools import islice
 from typing import Any
 
 from attrs import evolve, frozen
 
 from dfs.disk.interfaces import IDisk
 from dfs.disk.preallocation import make_folder_for_reserves
+from dfs.kv.engines import AUTO
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.kv.state_hash import updated
+from dfs.metaserver import lineage_file
+from dfs.metaserver.apply.chunks import garbage
 from dfs.metaserver.apply.chunks.chunks import wanted
-from dfs.metaserver.apply.cluster import founding
-from dfs.metaserver.apply.cluster.rebuild import draw_skip
+from dfs.metaserver.apply.cluster import founding, lineage
+from dfs.metaserver.apply.cluster.rebuild import draw_skip, unknown_ids
 from dfs.metaserver.apply.files import past
 from dfs.metaserver.apply.files.uploads import LEAP
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
+from dfs.metaserver.cluster.feature_level import UNDERSTOOD
 from dfs.metaserver.cluster.identity import FOUNDING
 from dfs.metaserver.config import OpenTables
+from dfs.metaserver.damaged_tables import is_marked
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.tables.walks import first_unfinished
+from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.folders import Expiry
 from dfs.protocol.redundancy import is_shard
 from dfs.raft.config import FEATURE_LEVEL
 from dfs.raft.core.types import HardState, SnapshotMark
-from dfs.raft.interfaces import ISnapshotSink
+from dfs.raft.interfaces import Command, ISnapshotSink
 from dfs.raft.membership import Configuration, encode_configuration
+from dfs.raft.messages import EntryKind
 from dfs.raft.storage.identity import Identity
 from dfs.raft.storage.storage import Write, open_storage
-from dfs.raft.survivor import epoch_of, go_on_alone
+from dfs.raft.survivor import entries_after, epoch_of, go_on_alone, open_log
+from dfs.runtime.interfaces import Runtime
 
-PAGE = 512
+PAGE, PIECE = 512, 1 << 20
 NODE_LEAP = 1 << 16
 """Node numbers that are skipped.  A chunk server that has not restarted yet may still use those of the lost history."""
 
 FORGOTTEN: tuple[Table[Any], ...] = (
     schema.NODES, schema.NODE_NAMES, schema.INCARNATIONS, schema.NODE_ADMIN, schema.LABELS, schema.REPLICAS,
-    schema.RETIRED, schema.UPLOADS, schema.OPEN_RANGES,
+    schema.RETIRED,
 )  # fmt: skip
 
 
@@ -73,6 +84,15 @@ class Held:
     copies: Mapping[int, int]
 
 
+class Choice(enum.Enum):
+    """Whether a recovery goes on without a member's folder that has more changes.  That is a change itself, so that
+    the other side is never taken for being ahead."""
+
+    NONE = "there is no such folder"
+    FORCED = "such a folder cannot be used"
+    OF_THE_OWNER = "the owner has named the base, so its files keep their names"
+
+
 @frozen
 class Restored:
     """:ivar known_below: the tables know all about the files with lower ids, but for those from the first of
@@ -84,6 +104,7 @@ class Restored:
     """
 
     epoch: int
+    lineage: Lineage
     known_below: int
     unknown: tuple[int, int]
     last_id: int
@@ -96,7 +117,8 @@ class RestoredFolder:
     """Whatever lies at ``path`` is replaced.  Raises DiskError, StoreError, RaftError."""
 
     def __init__(self, disk: IDisk, path: str, cluster_id: bytes, open_tables: OpenTables, engine: str) -> None:
-        self._disk, self._path, self._cluster_id = disk, path, cluster_id
+        self._disk, self._path, self._cluster_id, self._open_tables = disk, path, cluster_id, open_tables
+        self._is_of_member = False
         disk.remove_tree(path)
         make_folder_for_reserves(disk, path)
         self._machine = MetadataMachine(open_tables(disk, f"{path}/tables", engine), cluster_id)
@@ -114,17 +136,61 @@ class RestoredFolder:
         """The addresses that the backup has, by name."""
         return {node.name: node.address for _, node in schema.NODES.page(self._machine.store, NODE_LEAP)}
 
-    def finish(self, member: str, held: Held, epoch: int, entropy: Callable[[int], bytes]) -> Restored:
+    def copy_member(self, disk: IDisk, folder: str) -> None:
+        """Take the tables of a stopped member, and apply the rest of its log.  Raises ValueError too."""
+        self._is_of_member = True
+        with ExitStack() as exits:
+            exits.callback(disk.lock(f"{folder}/LOCK").release)
+            log = exits.enter_context(closing(open_log(disk, f"{folder}/raft")))
+            if not is_marked(disk, folder):
+                self._copy_tables(disk, f"{folder}/tables")
+            mark = self.mark
+            if mark.index < log.base.index:
+                raise ValueError("its tables end before its log begins")
+            is_logged = log.base.index < mark.index <= log.last_index
+            if is_logged and log.read(mark.index, mark.index, 0)[0].term != mark.term:
+                return  # it was stopped right after it had got these tables from a leader
+            entries = (each for each in entries_after(log, mark.index) if each.kind is not EntryKind.CONFIGURATION)
+            while batch := [Command(each.index, each.term, each.payload) for each in islice(entries, PAGE)]:
+                self._machine.apply(batch)
+
+    def _copy_tables(self, disk: IDisk, path: str) -> None:
+        with closing(self._open_tables(disk, path, AUTO)) as tables:
+            original = MetadataMachine(tables, self._cluster_id)
+            if original.applied().index:
+                with closing(original.open_snapshot()) as source:
+                    sink = self.receive()
+                    while piece := source.read(PIECE):
+                        sink.write(piece)
+                    sink.commit()
+
+    @property
+    def lineage(self) -> Lineage:
+        return self._machine.lineage
+
+    @property
+    def wall_ms(self) -> int:
+        """The time of the last entry, or 0 if the tables do not know it."""
+        head = self._machine.head
+        return head.wall_offset_ms and head.wall_offset_ms + head.time_ms
+
+    def finish(self, member: str, held: Held, epoch: int, choice: Choice, runtime: Runtime) -> Restored:
         """Make the folder that of the only voter.  All of it is durable when this returns."""
-        store = self._machine.store
+        store, entropy = self._machine.store, runtime.entropy
         tables = _Tables(store, self._machine.head)
         known_below = first_unfinished(store) if tables.state.head.index else 0
-        unknown = _unknown(tables.state.get(schema.REBUILD))
+        unknown = unknown_ids(tables.state.get(schema.REBUILD))
         _keep_copies(tables, held.copies)
-        _forget_places(tables)
+        _forget_uploads(tables)
+        if not self._is_of_member:
+            _forget_places(tables)
         multiparts, expiring = _stop_ends(tables)
+        for (name,) in tables.keys(schema.MEMBERS):
+            if not name.startswith("/"):  # a disk that was put back gives its members these names again
+                tables.state.put(schema.MEMBERS, name, None)
         mirrors = tuple(name for (name,) in tables.keys(schema.MIRRORS))
-        _begin_history(tables.state, held, known_below, unknown, entropy)
+        _begin_history(tables.state, held, known_below, unknown, choice is Choice.OF_THE_OWNER, entropy)
+        descent = _begin_run(tables.state, known_below or 1, choice, runtime)
         tables.write()
         store.sync()
         head = tables.state.head
@@ -134,9 +200,10 @@ class RestoredFolder:
         with closing(open_storage(self._disk, log, identity)) as storage:
             storage.write(evolve(start, reset_configuration=encode_configuration(alone)))
         epoch = max(epoch, epoch_of(head.term) + 1)
-        epoch = go_on_alone(self._disk, log, member, encode_command(0, draw_skip(entropy, epoch)), epoch)
+        epoch = go_on_alone(self._disk, log, member, encode_command(0, draw_skip(entropy, runtime.wall_time())), epoch)
+        lineage_file.write_file(self._disk, self._path, descent)
         last_id = head.incarnation << 48 | head.file_counter
-        return Restored(epoch, known_below, unknown, last_id, multiparts, expiring, mirrors)
+        return Restored(epoch, descent, known_below, unknown, last_id, multiparts, expiring, mirrors)
 
     def close(self) -> None:
         self._machine.close()
@@ -166,19 +233,25 @@ class _Tables:
         self.state = Transaction(self._overlay, head)
 
 
-def _unknown(former: RebuildRecord | None) -> tuple[int, int]:
-    """The ids whose files all earlier rebuilds may have missed.  One range covers them."""
-    if former is None:
-        return 0, 0
-    first = min(former.known_below, former.unknown_from) if former.unknown_below else former.known_below
-    return first, former.file_id + 1
-
-
 def _keep_copies(tables: _Tables, copies: Mapping[int, int]) -> None:
     """Raise each file's replication to the copies found, or repair would trim those added since the backup."""
     for (file_id,) in tables.keys(schema.FILES):
         if (file := tables.state.file(file_id)) is not None and file.replication < copies.get(file_id, 0):
             tables.state.put_file(file_id, evolve(file, replication=copies[file_id]))
+
+
+def _forget_uploads(tables: _Tables) -> None:
+    """Their bytes stay on the chunk servers, where the rebuild finds those that have become files."""
+    for (file_id,) in tables.keys(schema.UPLOADS):
+        while key := tables.state.first(schema.CHUNKS, file_id):
+            chunk = tables.state.chunk(*key)
+            assert chunk is not None
+            for node in (*chunk.nodes, *chunk.tried, 0):  # a chunk at no node goes too
+                garbage.free(tables.state, file_id, key[1], node)
+        tables.state.put(schema.UPLOADS, file_id, None)
+    for key in tables.keys(schema.OPEN_RANGES):
+        tables.state.put(schema.OPEN_RANGES, *key, None)
+    tables.state.head.uploads = 0
 
 
 def _forget_places(tables: _Tables) -> None:
@@ -189,7 +262,6 @@ def _forget_places(tables: _Tables) -> None:
     for each in (*FORGOTTEN, schema.WALKS):  # the first leader walks over all files and chunks
         for key in tables.keys(each):
             tables.state.put(each, *key, None)
-    tables.state.head.uploads = 0
     for file_id, index in tables.keys(schema.CHUNKS):
         state = tables.state
         chunk, count = state.chunk(file_id, index), wanted(state, file_id, index)
@@ -220,9 +292,21 @@ def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
     return multiparts, tuple(expiring)
 
 
+def _begin_run(state: Transaction, first_id: int, choice: Choice, runtime: Runtime) -> Lineage:
+    """The only member is of this release, whatever made the tables."""
+    head = state.head
+    state.put(schema.MEMBERS, schema.pin_of(LEVEL), MemberRecord(UNDERSTOOD))
+    state.begin(head.index)
+    lineage.begin_run(state, lineage.draw(runtime.entropy, head.time_ms, int(1000 * runtime.wall_time()), first_id))
+    if choice is not Choice.NONE:
+        head.changes, head.changed_ms = head.changes + 1, head.time_ms
+    return lineage.lineage_of(head, lineage.read(state).runs)
+
+
 def _begin_history(
-    state: Transaction, held: Held, known_below: int, unknown: tuple[int, int], entropy: Callable[[int], bytes]
-) -> None:
+    state: Transaction, held: Held, known_below: int, unknown: tuple[int, int], keeps_names: bool,
+    entropy: Callable[[int], bytes],
+) -> None:  # fmt: skip
     """Ids go on above all that the backup and the chunk servers know.  SkipIds then leaps once more."""
     head = state.head
     if is_new := not head.index:
@@ -232,7 +316,8 @@ def _begin_history(
     if is_new and held.file_id:
         issued = 0, 0  # it goes on in the history of the replicas, so that it may delete them
     file_id, generation = max(issued[0], held.file_id) + LEAP, max(issued[1], held.generation) + LEAP
-    state.put(schema.REBUILD, RebuildRecord(file_id, generation, known_below, head.stamp, True, *unknown))
+    stamp = 0 if keeps_names or not known_below else max(1, head.stamp)
+    state.put(schema.REBUILD, RebuildRecord(file_id, generation, known_below, stamp, True, *unknown))
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)
     head.generation, head.reserved = generation, 0
     head.node += NODE_LEAP

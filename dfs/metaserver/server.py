@@ -23,12 +23,14 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.probe import Condition, DiskState
 from dfs.kv.errors import StoreCorrupt, StoreError
+from dfs.metaserver import lineage_file
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.backup_log import BackupLog
 from dfs.metaserver.cluster.clock import MAX_LAG_MS, Timekeeper
+from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
 from dfs.metaserver.cluster.members import Members
@@ -130,6 +132,8 @@ class MetaServer(Service):
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
         await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
+        machine.synced = partial(lineage_file.write_file, self._disk, config.folder)
+        await lane.run(machine.synced, machine.lineage)
         await self._own_tables.prepare(lane, machine)
         self._raft = raft = RaftNode(
             config.raft(),
@@ -169,7 +173,7 @@ class MetaServer(Service):
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()
         services.clock.start()
-        self._transport.start(raft, identity, service, self.cluster_time_ms)
+        self._transport.start(raft, services.descent, identity, service, self.cluster_time_ms)
         self._peers.start(identity)
         self._growth.start(lane, machine)
         service.keys.exchange.start()
@@ -201,6 +205,7 @@ class MetaServer(Service):
             own_disk=self._own_disk,
             growth=self._growth,
             clock=Timekeeper(runtime.reactor, machine, raft.status, self._peers),
+            descent=Descent(raft, lambda: machine.lineage, machine.last_run),
         )
 
     async def _not_started_cleanly(self, failure: Failure) -> None:

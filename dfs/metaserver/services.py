@@ -7,6 +7,7 @@ from attrs import frozen
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.clock import Timekeeper
+from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities
 from dfs.metaserver.cluster.members import Members
@@ -42,6 +43,7 @@ class Services:
     own_disk: OwnDisk
     growth: StoreGrowth
     clock: Timekeeper
+    descent: Descent
 
     @property
     def page_time(self) -> TimeLimit:

@@ -3,15 +3,17 @@
 ======  =====  ==============================================================================
 offset  bytes  meaning
 ======  =====  ==============================================================================
-0       1      version, 1
+0       1      version, 2
 1       3      magic, ``DFB``
 4       4      number of the cluster key
 8       8      wall time of the tables, in ms
 16      16     salt
-32             blocks: a length (4), then AES-256-GCM over at most BLOCK bytes, deflated
+32      2      length of the position; version 1 has neither of the two
+34             the position of the tables (dfs.protocol.lineage)
+               blocks: a length (4), then AES-256-GCM over at most BLOCK bytes, deflated
 ======  =====  ==============================================================================
 
-The nonce of a block is its number, and the 32 bytes of the head are its associated data.  The snapshot stream has an
+The nonce of a block is its number, and all bytes before the blocks are its associated data.  The snapshot stream has an
 end of its own, by which a cut is noticed.
 """
 
@@ -21,13 +23,17 @@ import hmac
 import struct
 import zlib
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 from attrs import frozen
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dfs.codec.compile import Malformed
+from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
+
 BLOCK = 1 << 20
-_START = b"\x01DFB"
+_PLAIN, _WITH_POSITION = b"\x01DFB", b"\x02DFB"
 _HEAD = struct.Struct(">4sIQ16s")
 
 
@@ -40,9 +46,30 @@ class BackupHead:
     key_number: int
     wall_ms: int
     salt: bytes
+    position: Lineage | None = None
 
     def encode(self) -> bytes:
-        return _HEAD.pack(_START, self.key_number, self.wall_ms, self.salt)
+        fields = self.key_number, self.wall_ms, self.salt
+        if self.position is None:
+            return _HEAD.pack(_PLAIN, *fields)
+        position = LINEAGE_CODEC.encode(self.position)
+        return _HEAD.pack(_WITH_POSITION, *fields) + len(position).to_bytes(2) + position
+
+
+def read_head(start: bytes | bytearray) -> BackupHead | None:
+    """None if the beginning of a backup is too short.  Raises BadBackup."""
+    if len(start) < _HEAD.size + 2:
+        return None
+    version, key_number, wall_ms, salt = _HEAD.unpack_from(start)
+    if version == _PLAIN:
+        return BackupHead(key_number, wall_ms, salt)
+    end = _HEAD.size + 2 + int.from_bytes(start[_HEAD.size : _HEAD.size + 2])
+    if version == _WITH_POSITION and len(start) < end:
+        return None
+    with suppress(Malformed):
+        if version == _WITH_POSITION:
+            return BackupHead(key_number, wall_ms, salt, LINEAGE_CODEC.decode(bytes(start[_HEAD.size + 2 : end])))
+    raise BadBackup("is damaged, or of a newer version")
 
 
 def backup_key(secret: bytes, salt: bytes) -> bytes:
@@ -79,13 +106,10 @@ class BackupReader:
         buffer = self._buffer
         buffer += piece
         if self.head is None:
-            if len(buffer) < _HEAD.size:
+            self.head = read_head(buffer)
+            if self.head is None:
                 return
-            start, *fields = _HEAD.unpack_from(buffer)
-            if start != _START:
-                raise BadBackup("is damaged, or of a newer version")
-            self.head = BackupHead(*fields)
-            del buffer[: _HEAD.size]
+            del buffer[: len(self.head.encode())]
         while len(buffer) >= 4:
             end = 4 + int.from_bytes(buffer[:4])
             if end > 2 * BLOCK:

@@ -166,8 +166,8 @@ class IConnection(Interface):
         """Ask for a GetChunk stream: fires with (ChunkHead, the stream) before the first block comes.
         ``timeout`` bounds the time without any progress, while not paused by us.  Cancelling ends it."""
 
-    def send(payload: bytes) -> None:
-        """A one-way message of opaque bytes (RAFT and SNAPSHOT connections).  Never raises."""
+    def send(payload: bytes) -> bool:
+        """A one-way message of opaque bytes (RAFT and SNAPSHOT connections).  False if it was dropped; never raises."""
 
     def close() -> None:
         """Finish what is written, then close."""

@@ -17,6 +17,7 @@ from dfs.raft.codec import CodecError, decode_message
 from dfs.raft.compaction import IBackupLog
 from dfs.raft.config import NodeConfig
 from dfs.raft.core import RaftCore
+from dfs.raft.core.types import Role
 from dfs.raft.errors import RaftError, Stopped, StorageFailed
 from dfs.raft.interfaces import IRaftTransport, IStateMachine, MemberProgress, RaftStatus
 from dfs.raft.leadership import Leadership
@@ -224,6 +225,11 @@ class RaftNode:
             self._running.refusing.add(member)
             self._running.input(self._running.core.member_refused, member)
 
+    def member_ends_at(self, member: str, index: int) -> None:
+        """``member`` says that its log ends there.  If its folder was put back, a leader sends the rest again."""
+        if self._running is not None and self._running.serving:
+            self._running.input(self._running.core.member_ends_at, member, index)
+
     def propose(self, payload: bytes) -> Deferred[bytes]:
         """Replicate a command; fires with the state machine's answer, exactly once.  Errors: NotLeader, Busy,
         Stopped (refused), OutcomeUnknown."""
@@ -305,6 +311,12 @@ class RaftNode:
     def applied_index(self) -> int:
         """The last entry that the state machine has applied, as far as this thread was told; 0 before it runs."""
         return self._running.core.applied_index if self._running is not None else 0
+
+    @property
+    def term_and_lead(self) -> tuple[int, bool]:
+        """Its term and whether it leads, which is quicker than :meth:`status`."""
+        core = self._core
+        return (0, False) if core is None else (core.term, core.role is Role.LEADER)
 
     def status(self) -> RaftStatus:
         """The status of this member, read from memory."""

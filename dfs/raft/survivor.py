@@ -4,14 +4,16 @@ This steps outside Raft: entries that were committed without the survivor are go
 from doing harm if they return after all:
 
 - The survivor takes a new name. Members connect by name, so the old ones never reach it, and it never calls them.
-- Its term jumps to a later multiple of EPOCH. So anyone who sees both groups knows which one is the later.
+- Its term jumps to a later multiple of EPOCH. That *epoch* names the group.  It does not say which of two groups
+  should go on; their lineages do (dfs.protocol.lineage).
 
 A crash at any step leaves a folder that does not lead, and the same call again finishes the work. Everything blocks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Iterator
+from contextlib import closing
 
 from attrs import evolve, frozen
 
@@ -26,8 +28,6 @@ from dfs.raft.storage.mirrored_record import MirroredRecord
 from dfs.raft.storage.storage import LogStorage, Write, open_storage
 
 EPOCH = 1_000_000
-FIRST_SECOND = 1_577_836_800  # 2020; epochs count from then, so that terms stay exact in the numbers of JSON readers
-LAST_EPOCH = 1 << 32
 SPREAD = 100_000
 READ = 1 << 20  # bytes of entries at a time
 
@@ -36,15 +36,12 @@ def epoch_of(term: int) -> int:
     return term // EPOCH
 
 
-def next_epoch(known: int, wall_time: float, chance: float) -> int:
-    """
-    Choose the epoch of a recovery.  Two survivors that know nothing of each other get different epochs, and the later
-    one gets the higher.  Where the clock is plainly wrong, chance keeps them apart.
+def next_epoch(known: int, chance: float) -> int:
+    """The epoch of a recovery.  Chance keeps two survivors apart that know nothing of each other.
 
     :param chance: from 0 to 1.
     """
-    seconds = int(wall_time) - FIRST_SECOND
-    return seconds if known < seconds < LAST_EPOCH else known + 1 + int(chance * SPREAD)
+    return known + 1 + int(chance * SPREAD)
 
 
 @frozen
@@ -59,38 +56,30 @@ class LogEnd:
     base: int = 0
 
 
+def has_log(disk: IDisk, folder: str) -> bool:
+    return bool(disk.exists(f"{folder}/{identities.FILE_NAME}"))
+
+
 def open_log(disk: IDisk, folder: str) -> LogStorage:
     """The storage of a stopped member.  Raises StorageCorrupt if the folder has none."""
-    if not disk.exists(f"{folder}/{identities.FILE_NAME}"):
+    if not has_log(disk, folder):
         raise StorageCorrupt(f"{folder} holds no log")
     return open_storage(disk, folder, identities.Identity("", b"", b"", b""))
 
 
-def _end_of(storage: LogStorage, is_interrupted: bool = False) -> LogEnd:
+def end_of(storage: LogStorage) -> LogEnd:
     view = storage.view()
-    runs, index = list(view.runs), view.last_index
-    while is_interrupted and runs and runs[-1][1] and not runs[-1][1] % EPOCH:  # an election raises the term first
-        index = runs.pop()[0] - 1
-    configurations = [entry for entry in view.configurations if entry.index <= index]
-    payload = configurations[-1].payload if configurations else storage.configuration
+    payload = view.configurations[-1].payload if view.configurations else storage.configuration
     if not (payload := payload or storage.identity.configuration):
         raise StorageCorrupt("this member has not received anything yet")
-    term = runs[-1][1] if runs else view.boundary.term
-    return LogEnd(term, index, decode_configuration(payload), epoch_of(storage.hard_state.term), storage.base.index)
+    term, epoch = view.runs[-1][1] if view.runs else view.boundary.term, epoch_of(storage.hard_state.term)
+    return LogEnd(term, view.last_index, decode_configuration(payload), epoch, storage.base.index)
 
 
-def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
-    """
-    The end of a stopped member's log.  Raises RaftError, DiskError.
-
-    :param is_interrupted: a recovery was begun on it and not finished.  What :func:`go_on_alone` has appended is then
-        left out, because its term is the highest although it holds no change.
-    """
-    storage = open_log(disk, folder)
-    try:
-        return _end_of(storage, is_interrupted)
-    finally:
-        storage.close()
+def log_end(disk: IDisk, folder: str) -> LogEnd:
+    """The end of a stopped member's log.  Raises RaftError, DiskError."""
+    with closing(open_log(disk, folder)) as storage:
+        return end_of(storage)
 
 
 def needs_tables(disk: IDisk, folder: str) -> bool:
@@ -98,7 +87,7 @@ def needs_tables(disk: IDisk, folder: str) -> bool:
     entries. Raises RaftError, DiskError."""
     storage = open_log(disk, folder)
     try:
-        return storage.base.index > 0 and _end_of(storage).configuration.voters == (storage.identity.node,)
+        return storage.base.index > 0 and end_of(storage).configuration.voters == (storage.identity.node,)
     finally:
         storage.close()
 
@@ -113,28 +102,19 @@ def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
         index, last = mark.index, storage.last_index
         if not storage.base.index < index <= last or storage.read(index, index, 0)[0].term != mark.term:
             return False
-        while index < last:
-            index = storage.read(index + 1, last, READ)[-1].index
-        return True
+        return sum(1 for _ in entries_after(storage, index)) == last - index
     except StorageCorrupt:
         return False
     finally:
         storage.close()
 
 
-def last_commands(disk: IDisk, folder: str) -> Generator[bytes, None, None]:
-    """
-    Yield the commands in a stopped member's log, latest first.  The caller must close the generator.  Raises RaftError,
-    DiskError.
-    """
-    storage = open_log(disk, folder)
-    try:
-        for index in range(storage.last_index, storage.base.index, -1):
-            (entry,) = storage.read(index, index, 0)
-            if entry.kind is EntryKind.COMMAND:
-                yield entry.payload
-    finally:
-        storage.close()
+def entries_after(storage: LogStorage, index: int) -> Iterator[Entry]:
+    """The rest of the log, which must begin at ``index`` or before.  Raises RaftError, DiskError."""
+    while index < storage.last_index:
+        entries = storage.read(index + 1, storage.last_index, READ)
+        yield from entries
+        index = entries[-1].index
 
 
 def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int = 0) -> int:
@@ -145,7 +125,7 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
     """
     storage = open_log(disk, folder)
     try:
-        end, identity = _end_of(storage), storage.identity
+        end, identity = end_of(storage), storage.identity
         former = end.configuration
         removed = tuple(sorted({*former.removed, *former.members} - {name}))
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)

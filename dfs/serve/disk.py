@@ -15,7 +15,9 @@ from twisted.internet.defer import Deferred
 
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.keys import DiskKeys
+from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
+from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import record as records
@@ -25,6 +27,7 @@ from dfs.serve.system import ISystem, LockedFolder
 
 LOOK_INTERVAL = 1.0
 HANGS_AFTER = 10.0  # seconds without an answer
+DISCARDED = f"{METADATA}.discarded"
 IN_USE = "is in use by another `dfs serve`"
 LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
 
@@ -41,6 +44,9 @@ class Disk:
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar mended: the damaged files that were last written anew.
     :ivar failure: why the last attempt to lock or write it failed.
+    :ivar lineages: of its folders of metadata, by name; None where that is not known.  That of its member is as it was
+        when the disk was found, or when :meth:`read_log` was last obeyed.
+    :ivar is_log_read: that has happened since the member last ran.
     """
 
     def __init__(
@@ -57,6 +63,9 @@ class Disk:
         self.saved: DiskRecord | None = None
         self.failure = ""
         self.mended: tuple[str, ...] = ()
+        self.lineages: dict[str, MemberLineage | None] = {}
+        self.is_log_read = self._wants_log = False
+        self._unwanted: set[str] = set()
         self.lane = runtime.threads.lane(f"disk {path}")
         self._runtime, self._secrets = runtime, secrets
         self._saved_secrets: Mapping[str, bytes] = {}
@@ -93,6 +102,21 @@ class Disk:
             return "does not answer: check the disk and its cable"
         return (self.contents.problem if self.contents else "") or self.failure
 
+    @property
+    def member_lineage(self) -> MemberLineage | None:
+        """A member without a folder has nothing."""
+        is_empty = self.contents is not None and self.contents.record is not None and not self.contents.has_metadata
+        return NOTHING if is_empty else self.lineages.get(METADATA)
+
+    def read_log(self) -> bool:
+        """Have the lineage of its stopped member completed from the log.  Returns False while that is worth a wait."""
+        self._wants_log = not self.is_log_read
+        return self.is_log_read or not self.is_present or bool(self.hangs)
+
+    def discard(self, name: str) -> None:
+        """Delete a folder that is set aside."""
+        self._unwanted.add(name)
+
     def use(self, record: DiskRecord) -> None:
         """Lock the folder, and keep this record in it."""
         self.record, self._last_seen = record, self._runtime.reactor.seconds()
@@ -100,14 +124,16 @@ class Disk:
     def release(self) -> None:
         """Stop using the disk, so that it can be unmounted."""
         self.record = self.saved = self.contents = None
-        self.failure = ""
+        self.failure, self.lineages, self.is_log_read, self._wants_log = "", {}, False, False
+        self._unwanted.clear()
         self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def tend(self) -> None:
         """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
-        if self._busy_since is None and (now >= self._next_look or (is_unsaved and not self.failure)):
+        is_asked = (self._wants_log and self.is_present) or (is_unsaved and not self.failure)
+        if self._busy_since is None and (now >= self._next_look or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
             tending = Deferred.fromCoroutine(self._tend(is_unsaved or is_damaged))
@@ -117,7 +143,11 @@ class Disk:
         record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.contents
         try:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
-            self.contents = await self.lane.run(look, self._system, self.path, self._runtime, self._keys)
+            while self._unwanted and (name := self._unwanted.pop()):
+                await self.lane.run(self._delete, name, self.lineages.pop(name, None))
+            seen = await self.lane.run(look, self._system, self.path, self._runtime, self._keys)
+            await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
+            self.contents = seen
         finally:
             self._busy_since = None
             self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL
@@ -129,6 +159,34 @@ class Disk:
                 self.saved = before.record  # a full or read-only disk still serves what it holds
         if self.is_present:
             self._last_seen = self._runtime.reactor.seconds()
+
+    async def _read_lineages(self, seen: FolderContents, is_new: bool) -> None:
+        """Logs are only opened under the disk's lock, and each at most once unless its member runs."""
+        if seen.folder is None or seen.record is None:
+            return
+        files, root, is_locked = seen.folder.files, seen.folder.root, seen.inode == self._inode
+        names = {*seen.set_aside, *([METADATA] if seen.has_metadata else [])}
+        found = {} if is_new else {name: each for name, each in self.lineages.items() if name in names}
+        if is_new and seen.has_metadata and not is_locked:
+            lineage = await self.lane.run(lineage_file.read_file, files, f"{root}/{METADATA}")
+            found[METADATA] = lineage and MemberLineage(lineage, lineage)
+        reads_log, self._wants_log = self._wants_log and is_locked, False
+        for name in sorted(names) if is_locked else ():
+            if reads_log if name == METADATA else name not in found:
+                found[name] = await self.lane.run(lineage_file.read_member, files, f"{root}/{name}")
+        self.lineages, self.is_log_read = found, self.is_log_read or reads_log
+
+    def _delete(self, name: str, judged: MemberLineage | None) -> None:
+        """The owner may have put another folder there.  What a crash leaves of it must not look like a member."""
+        if (folder := self._folder) is None or judged is None:
+            return
+        files, path, remains = folder.files, f"{folder.root}/{name}", f"{folder.root}/{DISCARDED}"
+        with suppress(DiskError):  # it is found again, and then tried again
+            if lineage_file.read_member(files, path) == judged:
+                files.remove_tree(remains)
+                files.rename(path, remains)
+                files.sync_folder(folder.root)
+                files.remove_tree(remains)
 
     async def _save(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
         """Returns why it failed, or ""."""
@@ -145,23 +203,21 @@ class Disk:
         # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
         former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
         if record.member and (former is None or not former.member):
-            self._clear_member(folder, record)  # what a crash left of an earlier member
+            self._set_member_aside(folder)  # what a crash left of an earlier member
         secrets = dict.fromkeys(secrets, b"") if record.is_retired else secrets
         records.write_files(folder.files, folder.root, record, secrets)
         if not record.member:
-            self._clear_member(folder, record)
+            self._set_member_aside(folder)
 
-    def _clear_member(self, folder: LockedFolder, record: DiskRecord) -> None:
+    def _set_member_aside(self, folder: LockedFolder) -> None:
         files, path = folder.files, f"{folder.root}/{METADATA}"
-        if not files.exists(path):
-            return
-        if record.sets_member_aside:
+        if files.exists(f"{folder.root}/{DISCARDED}"):
+            files.remove_tree(f"{folder.root}/{DISCARDED}")
+        if files.exists(path):
             with suppress(NotFound):
                 files.unlink(f"{path}/{ballast.NAME}")
             files.rename(path, f"{folder.root}/{_unused_name(files.list_folder(folder.root))}")
-        else:
-            files.remove_tree(path)
-        files.sync_folder(folder.root)
+            files.sync_folder(folder.root)
 
     def _lock(self, seen: FolderContents) -> LockedFolder:
         if seen.folder is None:

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
-from dfs.runtime.address import Address
 from dfs.serve.admission import MISSING, ON_HOST, UNMOUNTED, UNMOUNTED_ON_HOST
 from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
 
-KEPT = "holds metadata that a recovery went on without, so it may have changes that the cluster lacks"
+KEPT = "holds metadata that the cluster went on without, so it may have changes that the cluster lacks"
 
 
-def report(machine: Machine, too_small: Mapping[str, str] = MappingProxyType({})) -> ReportDisks:
+def report(
+    machine: Machine, too_small: Mapping[str, str] = MappingProxyType({}), kept: Iterable[str] = ()
+) -> ReportDisks:
     """What the cluster needs to name these disks, and to tell of the folders that are not used.
 
     :param too_small: see MetadataDisks.
+    :param kept: the paths of metadata that is set aside.
     """
     present = [
         _label(record.name, seen, machine.name)
@@ -33,15 +35,10 @@ def report(machine: Machine, too_small: Mapping[str, str] = MappingProxyType({})
         if (seen := disk.contents) is not None and (complaint := machine.complaint(disk))
         if not (seen.record and seen.record.is_retired) and not machine.is_unplugged(disk)
     ]
-    unused += [
-        UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True)
-        for disk, _ in machine.in_use()
-        if (seen := disk.contents) is not None
-        for path in (f"{seen.path}/{name}" for name in seen.set_aside)
-    ]
+    unused += [UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True) for path in kept]
     unused += [UnusedFolder(_text(path), _text(f"{path} {why}", MAX_SENTENCE)) for path, why in too_small.items()]
-    host = str(Address(machine.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
-    return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
+    labels = tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS])
+    return ReportDisks(machine.shown_host, *labels, tuple(unused[:MAX_LABELS]))
 
 
 def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:

@@ -6,7 +6,7 @@ import os
 import re
 import socket
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import lru_cache
 from itertools import cycle
 from typing import Any
@@ -18,6 +18,8 @@ from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
 from dfs.kv.engines import AUTO
+from dfs.protocol.limits import MAX_META_MEMBERS
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -29,8 +31,10 @@ from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, met
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network
 from dfs.serve.admission import MISSING, NO_FOLDER, UNMOUNTED, UNMOUNTED_ON_HOST, Surroundings, objection, replaced_by
-from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents, look
+from dfs.serve.contents import NO_KEY, FolderContents, look
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
+from dfs.serve.memory import Memory
+from dfs.serve.precedence import is_ahead
 from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
 from dfs.serve.system import ISystem, RealSystem
 
@@ -61,6 +65,7 @@ class ServeOptions:
     :ivar store: the engine of the tables of a member that is restored.
     :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
     :ivar peers: the hosts of all machines, this one too; see :mod:`dfs.serve.peers`.
+    :ivar base: the real path of --from, or "".
     """
 
     paths: tuple[str, ...]
@@ -72,6 +77,7 @@ class ServeOptions:
     store: str = AUTO
     metadata: str = ""
     peers: tuple[str, ...] = ()
+    base: str = ""
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -100,11 +106,21 @@ def _secrets(
     return {**dict.fromkeys(KEY_FILES, key_file_text(key)), ADMIN_FILE: login}
 
 
+def _are_twins(one: Disk, other: Disk) -> bool:
+    first, second = (disk.record or (disk.contents and disk.contents.record) for disk in (one, other))
+    if one is other or not first or not second or first.is_retired or second.is_retired:
+        return False
+    return (first.cluster, first.name) == (second.cluster, second.name)
+
+
 class Machine:
     """:ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
     :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
-    :ivar served_epoch: the latest that this machine remembers, whatever its disks say.
+    :ivar is_led: the side that it follows had a leader in the latest round.
+    :ivar rivals: addresses at which members of another side may answer, with the time at which each was last named.
+    :ivar cleared: the members that may run.  Those that are ``held_back`` were put back to an older state.
+    :ivar chosen: the real path of the latest --from, or "".  Its disk goes before a twin.
     :ivar peer_members: the addresses that the peers have just given for their members, by name.
     :ivar has_foreign_peer: a peer has just said that it belongs to another cluster; None until they are asked.
     :param tell: gets a sentence when the state of a disk changes.
@@ -123,7 +139,11 @@ class Machine:
         self.notes = Notes()
         self.peer_members: Mapping[str, str] = {}
         self.has_foreign_peer: bool | None = None if options.peers else False
-        self.recoveries_followed = self.served_epoch = 0
+        self.recoveries_followed, self.is_led, self.chosen = 0, False, options.base
+        self.memory = Memory(self._system, runtime)
+        self.rivals: dict[str, float] = {}
+        self.cleared: set[str] = set()
+        self.held_back: set[str] = set()
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK
         self._runtime, self._tell = runtime, tell
@@ -152,14 +172,24 @@ class Machine:
         return tuple(dict.fromkeys((*self.notes.members.values(), *here, *hints)))
 
     @property
-    def is_behind(self) -> bool:
-        """Whether this machine has served a later history than its disks know of.  The disks that do are missing."""
-        return self.served_epoch > self.notes.epoch
+    def shown_host(self) -> str:
+        """As in an address, where IPv6 has brackets."""
+        return str(Address(self.host, 0)).rpartition(":")[0]
+
+    @property
+    def highest_epoch(self) -> int:
+        """Of all sides that this machine knows of."""
+        records = [record for _, record in self.in_use()]
+        epochs = [max(each.member_epoch, each.recovery.epoch if each.recovery else 0) for each in records]
+        return max(self.notes.epoch, self.memory.epoch or 0, *epochs)
+
+    def is_of_our_side(self, record: DiskRecord) -> bool:
+        """Whether the disk's member is of the side that this machine follows.  That of another one must not run."""
+        is_listed = record.member_epoch == UNKNOWN_EPOCH and record.member in self.notes.members
+        return bool(record.member) and (record.member_epoch == self.notes.epoch or is_listed)
 
     def has_current_member(self, record: DiskRecord) -> bool:
-        """Whether the disk has a member of the latest history.  That of another one must not run."""
-        belongs = record.member_epoch == self.notes.epoch or record.member in self.notes.members
-        return bool(record.member) and belongs and not self.is_behind and record.recovery is None
+        return self.is_of_our_side(record) and record.recovery is None
 
     @property
     def login(self) -> Login:
@@ -217,8 +247,9 @@ class Machine:
         origins = Counter(machine_of(record.name) for record in records)
         origin = max(origins, key=lambda name: (name == self.name, origins[name]))
         own = [record.notes for record in records if machine_of(record.name) == origin]  # not of a disk that moved here
-        self.notes = max(own, key=lambda notes: (notes.epoch, notes.revision))
-        self.served_epoch = await self._runtime.threads.run(self._system.served_epoch, self.cluster)
+        former = [known.path for notes in own for known in notes.disks.values()]
+        await self.memory.recall(self.cluster, [seen.path for seen in found], former)
+        self.notes = max(own, key=lambda notes: (notes.epoch == self.memory.epoch, notes.epoch, notes.revision))
         self.name = self.options.name or origin
         self.find_address()
         self._take_up()
@@ -312,11 +343,12 @@ class Machine:
     # ---- changes
 
     def note(self, **changes: Any) -> None:
-        """Change the notes, on all disks."""
+        """Change the notes.  A disk with a member of another side keeps its own, by which that side is found."""
         if evolve(self.notes, **changes) != self.notes:
             self.notes = evolve(self.notes, **changes, revision=self.notes.revision + 1)
         for disk, record in self.in_use():
-            disk.record = evolve(record, notes=self.notes)
+            if self.is_of_our_side(record) or not record.member:
+                disk.record = evolve(record, notes=self.notes)
 
     def find_address(self, peers: Collection[str] = ()) -> None:
         others = [address for name, address in self.notes.members.items() if not self.is_local(name)]
@@ -342,7 +374,7 @@ class Machine:
     def _data_name(self, names: Collection[str]) -> str:
         numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
         number = 1 + max((int(each) for each in numbers if each.isdecimal()), default=0)
-        if self.notes.disks and self.notes.named_in not in (self.notes.epoch, self.notes.continues):
+        if self.notes.disks and self.notes.named_in != self.notes.epoch:
             number += SKIPPED[self.notes.epoch % len(SKIPPED)]
         self.note(named_in=self.notes.epoch)
         return f"{self.name}-{number}"
@@ -358,39 +390,33 @@ class Machine:
         disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.notes.epoch)
 
     def drop_member(self, disk: Disk) -> None:
-        """Its member has ended, and the cluster does not list it.  The folder is deleted only if the cluster has all
-        changes of the member's history."""
+        """Its member has ended, and the cluster does not list it.  See :mod:`dfs.serve.witnesses` for its folder."""
         assert disk.record is not None
-        is_kept = disk.record.member_epoch not in (self.notes.epoch, self.notes.continues)
-        if is_kept and disk.contents is not None and disk.contents.has_metadata:
-            self._tell(
-                f"the metadata on {disk.path} is no longer used. The cluster may lack some of it, so it is kept there "
-                f"as {SET_ASIDE}, with a number if that name is taken"
-            )
-        disk.record = evolve(disk.record, member_port=0, sets_member_aside=is_kept, recovery=None)
+        disk.record = evolve(disk.record, member_port=0, recovery=None, notes=self.notes)
 
-    def follow_recovery(self, epoch: int, members: Mapping[str, str], continues: int | None = None) -> None:
-        """The cluster went on from a survivor.  Our members of other histories stop.  Their folders stay as they are
-        until the later history has a leader, because they may be all that is left."""
-        self._tell("the cluster went on from a surviving metadata member; this machine follows it")
+    def follow(self, epoch: int, members: Mapping[str, str]) -> None:
+        """Our members of other sides stop.  Their folders stay as they are until this side has a leader, because they
+        may be all that is left."""
+        self._tell(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
         self.recoveries_followed += 1
-        self.note(epoch=epoch, members=members, is_founding=False, continues=continues)
+        self.is_led = False
+        self.add_rivals(self.notes.members.values())
+        self.note(epoch=epoch, members=self.with_local_addresses(members), is_founding=False)
 
-    async def remember_epoch(self, coming: int = 0) -> None:
-        """So that a start with only the disks that have missed a recovery does not serve their old state.
+    def add_rivals(self, addresses: Iterable[str]) -> None:
+        """Those of this machine are left out, because its disks show their sides."""
+        for address in addresses:
+            if parse_address(address).host != self.host and len(self.rivals) < MAX_META_MEMBERS:
+                self.rivals[address] = self._runtime.reactor.seconds()
 
-        :param coming: one that a disk is about to get.  It wins from then on, so it is remembered first.
-        """
-        epoch = max([coming, *(disk.saved.notes.epoch for disk in self.disks if disk.saved)])
-        if epoch > self.served_epoch:
-            await self._runtime.threads.run(self._system.remember_epoch, self.cluster, epoch)
-            self.served_epoch = max(self.served_epoch, epoch)
+    async def remember(self, epoch: int, lineage: Lineage) -> None:
+        """So that a start does not serve an older state from these disks."""
+        paths = [disk.contents.path for disk, _ in self.in_use() if disk.contents]
+        await self.memory.remember(self.cluster, epoch, lineage, paths)
 
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
         assert disk.record is not None
-        if disk.record.member in self.notes.members:  # the notes are stale, so they may have missed a recovery too
-            disk.record = evolve(disk.record, member_epoch=UNKNOWN_EPOCH)
         if disk.record.member:
             self.drop_member(disk)
         disk.record = evolve(disk.record, is_retired=True)
@@ -419,10 +445,10 @@ class Machine:
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.contents
         assert seen is not None
-        if (theirs := record.notes).epoch > self.notes.epoch:  # the disks in use have missed a recovery
-            if machine_of(record.name) in map(machine_of, self.notes.disks):
+        if (theirs := record.notes).epoch != self.notes.epoch:  # either it has missed a recovery, or the others have
+            if theirs.epoch > self.notes.epoch and machine_of(record.name) in map(machine_of, self.notes.disks):
                 self.note(disks={**theirs.disks, **self.notes.disks})
-            self.follow_recovery(theirs.epoch, theirs.members, theirs.continues)
+            self.add_rivals(theirs.members.values())
         taken = {other.port for _, other in self.in_use()}
         if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
             record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
@@ -456,8 +482,6 @@ class Machine:
             seen = disk.contents
             if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
                 self._let_go(disk)
-            elif disk.record is not None and disk.saved == disk.record and not disk.record.sets_member_aside:
-                disk.record = evolve(disk.record, sets_member_aside=True)  # that member's folder is gone
             elif disk.record is not None and seen is not None and not disk.is_present:
                 is_another = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
                 has_left = disk.saved is not None and (is_another or disk.away_for > RELEASE_AFTER)
@@ -507,13 +531,43 @@ class Machine:
         return seen.file_system.mount == seen.path or (self.options.any_folder and seen.inode is not None)
 
     def _take_up(self) -> None:
-        for disk in self.disks:
+        for disk in sorted(self.disks, key=lambda disk: any(self._goes_before(each, disk) for each in self.disks)):
             seen = disk.contents
             if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
             self.key = max(self.key, seen.key or self.key, key=lambda key: Ring.decode(key).version)
             if disk.record is None and not self.complaint(disk):
                 self._use(disk, seen.record)
+        for disk in self.unused_twins():
+            twin = self._twin_in_use(disk)
+            if twin is not None and twin.record is not None and not twin.is_busy and self._goes_before(disk, twin):
+                if self._is_chosen(disk) or twin.record.member in self.held_back:  # or it may have gone on meanwhile
+                    twin.release()
+
+    def _is_chosen(self, disk: Disk) -> bool:
+        return disk.contents is not None and disk.contents.path in (self.chosen, os.path.dirname(self.chosen))
+
+    def _twin_in_use(self, disk: Disk) -> Disk | None:
+        """Another folder that holds the same disk, as after it was cloned."""
+        return next((each for each, _ in self.in_use() if _are_twins(each, disk)), None)
+
+    def unused_twins(self) -> list[Disk]:
+        return [disk for disk in self.disks if disk.record is None and self._twin_in_use(disk)]
+
+    def _goes_before(self, disk: Disk, other: Disk) -> bool:
+        """Of two twins the one is used that descends from the other, or else the one that was served."""
+        if not (_are_twins(disk, other) and disk.contents and other.contents and disk.contents.record):
+            return False
+        if self._is_chosen(disk) or self._is_chosen(other):
+            return self._is_chosen(disk)
+        one, two = (each.member_lineage for each in (disk, other))
+        if is_ahead(one, two) or (is_ahead(two, one) and not other.record):
+            return is_ahead(one, two)
+        if other.record is not None or disk.record is not None:
+            return disk.record is not None
+        known = self.notes.disks.get(disk.contents.record.name)
+        paths = self.memory.served_from or ((known.path,) if known else ())
+        return disk.contents.path in paths and other.contents.path not in paths
 
     def new_disks(self) -> list[Disk]:
         """The empty folders that may become disks."""
@@ -538,8 +592,8 @@ class Machine:
             return NO_KEY
         if self.key and seen.record.cluster != self.cluster:
             return "belongs to another cluster and is not used"
-        twin = next((each for each, record in self.in_use() if record.name == seen.record.name), disk)
-        return "" if twin is disk else f"holds the same disk as {twin.path} and is not used"
+        twin = self._twin_in_use(disk) if disk.record is None else None
+        return f"holds the same disk as {twin.path} and is not used" if twin else ""
 
     def _objection(self, seen: FolderContents) -> str:
         named = [disk.contents for disk in self.disks if disk.contents]

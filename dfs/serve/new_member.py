@@ -1,13 +1,17 @@
-"""A recovery with no member or no tables left: the steps of :mod:`dfs.serve.restore` on this machine's disks."""
+"""The steps of :mod:`dfs.serve.restore` on this machine's disks."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from typing import TypeVar
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 
 from dfs.client.api import connect
+from dfs.client.concurrency import pause
 from dfs.disk.errors import DiskError
 from dfs.raft.survivor import next_epoch
 from dfs.runtime.address import Address
@@ -17,9 +21,11 @@ from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import restore
 from dfs.serve.disk import HANGS_AFTER, Disk
-from dfs.serve.machine import Machine
+from dfs.serve.machine import POLL, Machine
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
+
+T = TypeVar("T")
 
 
 def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
@@ -32,7 +38,7 @@ def _place(machine: Machine, disk: Disk) -> restore.Place:
     return restore.Place(folder.files, disk.lane, f"{folder.root}/{METADATA}", machine.options.store)
 
 
-def _cluster(machine: Machine) -> restore.Cluster:
+def cluster_of(machine: Machine) -> restore.Cluster:
     addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine) if record.port)
     return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.notes.members)))
 
@@ -43,50 +49,71 @@ def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
 
 
 def doubts(machine: Machine) -> list[str]:
-    """The named folders in which a member may still lie.  A restored history would win over it when it returns, so
-    the owner must give each of them up first."""
+    """The named folders in which a member may still lie.  It would know more than a backup, so the owner must give
+    each of them up first."""
     return [
         f"{disk.path} {complaint}" for disk in machine.disks if not disk.is_present or disk.problem
         if (complaint := machine.complaint(disk)) and not (disk.contents and disk.contents.record)
     ]  # fmt: skip
 
 
-async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None], with_log: Disk | None) -> str:
+async def make(
+    machine: Machine, runtime: Runtime, tell: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
+) -> str:
     """Make the only member, while no member runs.  Raises CommandFailed.
 
     :param with_log: the disk of a member that lacks only its tables.  If its log goes on from the backup, no member is
         made, and the result says so.  Otherwise the result is "".
     """
-    disks = _sound_disks(machine)
-    if not any(record.has_chunks for _, record in disks):
+    disks, first = _sound_disks(machine), [base.path for base in bases.current[:1]]
+    if not (bases.current or any(record.has_chunks for _, record in disks)):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
-    tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
-    logged = [each for each in disks if each[0] is with_log and not (with_log.contents and with_log.contents.is_full)]
-    disk, record = min(logged or disks, key=lambda each: _unfitness(*each))
-    name = member_name(record.name, record.member_number + 1)
-    place = evolve(_place(machine, disk), has_log=disk is with_log)
-    former = machine.notes.epoch
-    least = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
-    if (epoch := await restore.prepare(runtime, _cluster(machine), place, name, least, tell)) is None:
+    if not bases.current:
+        tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
+    roomy = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
+    preferred = [each for each in roomy if each[0] is with_log or each[0].path in first]
+    disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
+    name, former = member_name(record.name, record.member_number + 1), machine.notes.epoch
+    place = evolve(_place(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
+    least = next_epoch(machine.highest_epoch, runtime.random.random())
+    work = restore.prepare(runtime, cluster_of(machine), place, name, least, tell, bases)
+    done = await _unless_one_hangs(Deferred.fromCoroutine(work), [each for each, _ in disks], runtime)
+    await place.lane.stop()
+    if done is None:
         return _replayed(disk)
     if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
-        tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
+        tell(f"this goes on without {', '.join(away)}; if one returns with later changes, `dfs status` tells of them")
     if disk.record is None or machine.notes.epoch != former:
         raise CommandFailed("the disks have changed just now", restore.AGAIN)
     port = disk.record.member_port  # other machines know that one
-    disk.record = evolve(disk.record, member_port=0, sets_member_aside=True, recovery=None)
-    await machine.remember_epoch(epoch)
+    machine.drop_member(disk)
     await _saved(machine, disk)
     machine.add_member(disk)
-    disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=epoch)
+    disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=done.epoch)
+    machine.add_rivals(machine.notes.members.values())
     members = {name: str(Address(machine.host, disk.record.member_port))}
-    machine.note(epoch=epoch, members=members, is_founding=False, continues=None)
+    machine.note(epoch=done.epoch, members=members, is_founding=False)
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
     try:
         await disk.lane.run(restore.install, place)
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
+    disk.is_log_read = machine.is_led = False
+    await machine.remember(done.epoch, done.lineage)
     return ""
+
+
+async def _unless_one_hangs(work: Deferred[T], disks: Sequence[Disk], runtime: Runtime) -> T:
+    """Large tables take long, so there is no deadline.  Raises CommandFailed."""
+    ended: list[T | Failure] = []
+    work.addBoth(ended.append)  # type: ignore[unused-awaitable]
+    while not ended:
+        if hanging := next((disk for disk in disks if disk.hangs), None):
+            raise CommandFailed(f"the recovery failed: {hanging.path} does not answer", restore.AGAIN)
+        await pause(runtime.reactor, POLL)
+    if isinstance(ended[0], Failure):
+        ended[0].raiseException()
+    return ended[0]
 
 
 async def replay(
@@ -102,7 +129,7 @@ async def replay(
         raise CommandFailed(f"{disk.path} has gone just now")
     if disk.contents.is_full:
         raise CommandFailed(f"{disk.path} is too full for new ones")
-    cluster = restore.Cluster(machine.key, (*_cluster(machine).chunk_servers, *elsewhere))
+    cluster = restore.Cluster(machine.key, (*cluster_of(machine).chunk_servers, *elsewhere))
     await restore.replay(runtime, cluster, _place(machine, disk), tell)
     return f"{_replayed(disk)} Check that disk."
 
@@ -132,7 +159,7 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Cal
             servers.has_members = True
             client = connect(machine.addresses, runtime=runtime, login=machine.login)
             try:
-                return await restore.finish(runtime, _cluster(machine), place, machine.addresses, client, tell)
+                return await restore.finish(runtime, cluster_of(machine), place, machine.addresses, client, tell)
             except CommandFailed as failure:
                 if list(machine.notes.members) == [record.member]:
                     raise

@@ -7,6 +7,7 @@ not know, and no lock is taken.  So the cluster may run beside them, and no seco
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 
@@ -21,6 +22,8 @@ from dfs.disk.errors import DiskError, DiskFull, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.overlay import OverlayDisk
 from dfs.metaserver.damaged_tables import was_damaged
+from dfs.metaserver.lineage_file import read_member
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import NodeState
@@ -36,6 +39,7 @@ from dfs.serve.contents import NO_KEY, FolderContents, look
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.launching import STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import ServeOptions
+from dfs.serve.precedence import newest
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import GATEWAY, GatewayAddresses
 from dfs.serve.system import Folder, ISystem
@@ -51,16 +55,19 @@ COUNT_TIMEOUT = 30.0
 
 @frozen
 class NamedDisk:
-    """:ivar is_plain: see FolderContents."""
+    """:ivar is_plain: see FolderContents.
+    :ivar folder_name: of its member, or of the folder that --from names.
+    """
 
     path: str
     folder: Folder
     record: DiskRecord
     is_plain: bool
+    folder_name: str = METADATA
 
     @property
     def member_folder(self) -> str:
-        return f"{self.folder.root}/{METADATA}"
+        return f"{self.folder.root}/{self.folder_name}"
 
 
 @frozen
@@ -68,11 +75,16 @@ class Member:
     disk: NamedDisk
     end: LogEnd
     is_sound: bool
+    lineage: Lineage | None
 
 
 def newest_first(members: Sequence[Member]) -> list[Member]:
     """The order in which they are tried."""
-    return sorted(members, key=lambda each: (each.is_sound, each.end.term, each.end.index), reverse=True)
+    left, found = sorted(members, key=lambda each: (each.end.term, each.end.index), reverse=True), []
+    while left:
+        found.append(newest(left, lambda each: each.lineage, Lineage()))
+        left.remove(found[-1])
+    return sorted(found, key=lambda each: not each.is_sound)
 
 
 def inspect(disk: NamedDisk) -> Member:
@@ -85,8 +97,8 @@ def inspect(disk: NamedDisk) -> Member:
 
 def _inspect(disk: NamedDisk) -> Member:
     files, folder = disk.folder.files, disk.member_folder
-    end = log_end(OverlayDisk(files), f"{folder}/raft", disk.record.recovery is not None)
-    return Member(disk, end, not was_damaged(files, folder))
+    end, member = log_end(OverlayDisk(files), f"{folder}/raft"), read_member(OverlayDisk(files), folder)
+    return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
 # ---- the copy
@@ -205,18 +217,27 @@ class ReadOnlyCluster:
         """On a copy, in this folder, of the newest one that can be used.  Raises CommandFailed, LauncherGone."""
         key_file.put(self._key)
         self._key_path, members = key_file.path, []
-        for disk in (each for each in self.disks if each.record.member):
+        for disk in self._with_metadata():
             try:
                 members.append(await self._runtime.threads.run(inspect, disk))
             except (RaftError, DiskError) as error:
                 self._tell(f"the metadata on {disk.path} cannot be used: {error}")
         for member in newest_first(members):
             if not (why := await self._try(member.disk, scratch, f"{folder}/{METADATA}")) or self._signals:
-                self.source = member.disk.path
+                self.source = self._options.base or member.disk.path
                 return
             self._tell(f"the metadata on {member.disk.path} cannot be used: {why}")
         hint = "name a disk with a sound `metadata` folder too; only --recover loads a backup, and it writes"
         raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
+
+    def _with_metadata(self) -> list[NamedDisk]:
+        """Raises CommandFailed."""
+        if not (base := self._options.base):
+            return [each for each in self.disks if each.record.member]
+        for disk in self.disks:
+            if disk.path in (base, os.path.dirname(base)):
+                return [disk if disk.path == base else evolve(disk, folder_name=os.path.basename(base))]
+        raise CommandFailed(f"{base} is on none of these disks", "name its disk too", 2)
 
     async def _try(self, disk: NamedDisk, scratch: IDisk, target: str) -> str:
         """Returns why it failed, or ""."""

@@ -59,12 +59,11 @@ class KnownDisk:
 
 @frozen
 class Notes:
-    """What a machine knows. Each of its disks has a copy, and the newest copy counts.
+    """What a machine knows. Each of its disks has a copy, but one with a member of another side keeps that side's.
 
     :ivar disks: by name.
     :ivar members: the addresses of the cluster's metadata members, by name.
-    :ivar epoch: names the cluster's history. It is 0 until the cluster goes on from a survivor, and rises each time.
-    :ivar continues: the epoch before this one, if it is certain that this one has all of its changes.
+    :ivar epoch: names the side that these members are of.  It is 0 until the first recovery.
     :ivar is_founding: the first member has not led yet.
     :ivar named_in: the epoch in which a new disk last got its name here.
     """
@@ -74,13 +73,15 @@ class Notes:
     epoch: int = 0
     revision: int = 0
     is_founding: bool = False
-    continues: int | None = None
     named_in: int = 0
 
 
 @frozen
 class Recovery:
-    """It was decided that a disk's member goes on alone.  The fields are those that the notes get then."""
+    """It was decided that one member of a pair goes on alone, in this epoch.
+
+    :ivar continues: the epoch of the pair.  0.4.0 left None after a `--recover` that was interrupted.
+    """
 
     epoch: int
     continues: int | None
@@ -97,8 +98,6 @@ class DiskRecord:
     :ivar member_number: counts the members that were ever made on this disk.
     :ivar member_port: of its member, or 0 if it has none.
     :ivar is_retired: the cluster has forgotten this disk.
-    :ivar sets_member_aside: a folder of metadata that belongs to no member is renamed and not deleted. It is False
-        only from the removal of a member until its folder is gone, because a crash may come in between.
     :ivar member_epoch: the latest in which its member is known to have belonged to the cluster, or UNKNOWN_EPOCH.
     :ivar recovery: is saved before the member's log is changed, so that a start can finish it.
     """
@@ -110,7 +109,6 @@ class DiskRecord:
     member_number: int = 0
     member_port: int = 0
     is_retired: bool = False
-    sets_member_aside: bool = True
     member_epoch: int = 0
     recovery: Recovery | None = None
 
@@ -144,6 +142,8 @@ def decode(content: bytes) -> DiskRecord:
         if (version := fields.pop("version")) not in (1, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
         notes = fields.pop("notes")
+        fields.pop("sets_member_aside", None)
+        notes.pop("continues", None)
         if version == 1 and notes["epoch"]:  # two recoveries could get the same epoch then
             fields["member_epoch"] = UNKNOWN_EPOCH
         if recovery := fields.get("recovery"):

@@ -1,143 +1,78 @@
-"""`dfs serve --recover`: go on from a surviving metadata member when most members are lost for good.
+"""`dfs serve --recover`: which state the cluster goes on from when it cannot go on as it is, or has forked.
 
-If `dfs serve` already runs on the disks, the command leaves a request in one of them, and that process does the work
-and leaves its answer there.
+This only chooses the base.  :mod:`dfs.serve.new_member` makes a member from it.
 """
 
 from __future__ import annotations
 
-import json
+import os
 import shlex
-import time
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, closing, suppress
-from datetime import datetime
-from itertools import islice
-from pathlib import Path
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.client.admin.rebuild import Rebuild, Settings
+from dfs.client.admin.recovery import Verdict
 from dfs.client.admin.status import ask_all, leader_of
+from dfs.client.api import connect
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
-from dfs.codec.compile import Malformed
-from dfs.disk.errors import DiskError, NotFound
-from dfs.metaserver.apply.cluster.rebuild import draw_skip
-from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
-from dfs.metaserver.damaged_tables import has_tables, was_damaged
-from dfs.metaserver.tables.transaction import MOST_MS
-from dfs.protocol.messages import Status
-from dfs.raft.errors import RaftError, StorageCorrupt
-from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, last_commands, log_end, next_epoch
-from dfs.runtime.address import Address
+from dfs.disk.errors import NotFound
+from dfs.protocol.lineage import contains, have_parted
+from dfs.protocol.messages import EndForks, LineageReport, Status
+from dfs.protocol.messages.forks import MAX_FORKS
+from dfs.protocol.values import LOST, NodeState
+from dfs.raft.errors import StorageCorrupt
+from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA, disk_of, member_name
+from dfs.runtime.local_cluster import METADATA, disk_of
 from dfs.runtime.timeout import deadline
-from dfs.serve import new_member
-from dfs.serve.contents import RECOVER_FILE
-from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
+from dfs.serve import new_member, restore, survivors, witnesses
+from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.record import KnownDisk, Recovery
+from dfs.serve.precedence import held_back, is_behind, lacks
+from dfs.serve.restore import Base, Bases
 from dfs.serve.servers import Servers
-from dfs.serve.system import Folder
+from dfs.serve.survivors import POLL, Survivor
 
-ANSWER_FILE = "recover.answer"
-TIMEOUT = 60.0
-POLL = 0.1
-SEARCHED = 2000  # entries at the end of a log, for one with a wall time
-AGAIN = "check the disk, then run this command again"
 NOT_NEEDED = "nothing was changed; leave out --recover"
+LEADER_WAIT = 20.0  # seconds for which --from waits for the served side to elect its leader
 
 
-async def request(machine: Machine, runtime: Runtime) -> str:
-    """Have the `dfs serve` that runs on these disks recover. Returns its answer, or "" if none runs.
+async def go_on(
+    machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None], base: str = ""
+) -> str:
+    """Returns what to tell the owner.  Raises CommandFailed.
 
-    Raises CommandFailed."""
-    if not machine.in_use():
-        raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
-    try:
-        await machine.saved()
-        return ""
-    except CommandFailed:
-        busy = next((disk for disk in machine.disks if disk.failure == IN_USE), None)
-        if busy is None:
-            raise
-    asking, answer = Path(busy.path, RECOVER_FILE), Path(busy.path, ANSWER_FILE)
-    end = runtime.reactor.seconds() + TIMEOUT
-    try:
-        answer.unlink(missing_ok=True)
-        asking.touch()
-        while not answer.exists():
-            if runtime.reactor.seconds() > end:
-                raise CommandFailed(
-                    "the running `dfs serve` does not answer", "stop it, then run this command again", 5
-                )
-            await pause(runtime.reactor, POLL)
-        message, hint, exit_code = json.loads(answer.read_bytes())
-        answer.unlink()
-    except OSError as error:
-        raise CommandFailed(f"cannot use {error.filename}: {error.strerror}", "run this as the disks' owner") from error
-    finally:
-        with suppress(OSError):
-            asking.unlink()
-    if exit_code:
-        raise CommandFailed(message, hint, exit_code)
-    return str(message)
-
-
-async def answer_requests(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> None:
-    """In the running `dfs serve`: recover if a command asked for it."""
-    for disk, _ in machine.in_use():
-        if disk.contents is None or not disk.contents.wants_recovery:
-            continue
-        with suppress(OSError, DeadlineExceeded):  # the command that asked says that it got no answer
-            if await deadline(disk.lane.run(_take_request, disk.path), TIMEOUT, runtime.reactor):
-                try:
-                    answer = (await go_on(machine, servers, runtime, tell), "", 0)
-                    tell(answer[0])
-                except CommandFailed as failure:
-                    answer = (failure.message, failure.hint, failure.exit_code)
-                await deadline(disk.lane.run(_write_answer, disk.path, answer), TIMEOUT, runtime.reactor)
-
-
-def _take_request(path: str) -> bool:
-    """Whether somebody still waits for it."""
-    asking = Path(path, RECOVER_FILE)
-    age = time.time() - asking.stat().st_mtime
-    asking.unlink()
-    return abs(age) < TIMEOUT
-
-
-def _write_answer(path: str, answer: tuple[str, str, int]) -> None:
-    new = Path(path, f"{ANSWER_FILE}.new")
-    new.write_text(json.dumps(answer), encoding="ascii")
-    new.rename(Path(path, ANSWER_FILE))
-
-
-async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
-    """Make this machine's best member the only one, or restore one. Returns what may be missing.
-
-    Raises CommandFailed."""
-    if outcome := await new_member.finish(machine, servers, runtime, tell):
+    :param base: the real path of --from, or "" for the newest base.
+    """
+    if (outcome := await new_member.finish(machine, servers, runtime, tell)) and not base:
         return outcome
-    try:
-        views = await ask_all(runtime, list(machine.addresses), via=machine.login)
-    except DFSError:
-        views = []
-    latest = max(machine.notes.epoch, machine.served_epoch)
-    if any(epoch_of(view.term) > machine.notes.epoch for view in views):
+    if base:
+        return await _choose(machine, servers, runtime, tell, base)
+    views = await _views(machine, runtime)
+    if any(view.role == "leader" and epoch_of(view.term) != machine.notes.epoch for view in views):
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
-    views = [view for view in views if epoch_of(view.term) == latest]
+    views = [view for view in views if epoch_of(view.term) == machine.notes.epoch]
     if leader := _serving_leader(views):
         raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
     await _refuse_to_leave_out(machine, runtime)
-    async with _members_stopped(servers, runtime):
-        were_all_here = all(map(machine.is_local, machine.notes.members))
+    async with survivors.members_stopped(servers, runtime):
         outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime, tell)
-        if not (were_all_here and outcome):
-            servers.restart_others()
-    return outcome or await new_member.finish(machine, servers, runtime, tell)
+    return outcome or await _finish(machine, servers, runtime, tell)
+
+
+async def _finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
+    servers.restart_others()
+    return await new_member.finish(machine, servers, runtime, tell)
+
+
+async def _views(machine: Machine, runtime: Runtime) -> list[Status]:
+    with suppress(DFSError):
+        return await ask_all(runtime, list(machine.addresses), via=machine.login)
+    return []
 
 
 def _serving_leader(views: list[Status]) -> str | None:
@@ -158,20 +93,158 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
                 raise CommandFailed(f"{path} has a metadata member too", hint, 2)
 
 
-async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
-    """Make :meth:`Steward.lone_survivor` the only member. Returns what to tell the owner. Raises CommandFailed."""
-    epoch = machine.notes.epoch
-    lost = [known.path for name in machine.notes.members if (known := _other_disk(machine, name, member))]
-    async with _members_stopped(servers, runtime):
-        survivors, errors = await _survivors(machine, runtime, only=member)
-        if not (survivors and survivors[0].has_tables) or epoch != machine.notes.epoch:
-            trouble = "lacks its tables" if survivors and not survivors[0].has_tables else "has changed meanwhile"
-            raise CommandFailed("; ".join(_unusable(errors)) or f"the disk of {member} {trouble}")
-        await _make_only_member(machine, survivors[0], runtime, continues=epoch)
-    return (
-        f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
-        f"{survivors[0].disk.path}, which has every change"
+# ---- the newest base
+
+
+async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell: Callable[[str], None]) -> str:
+    """Returns "" if it has made a member, which is still to be finished."""
+    found, errors = await survivors.find(machine, runtime)
+    found, others = _without_stale_tables(machine, found, others)
+    current, served = _current(machine, found), machine.memory.position
+    whole = [each for each in current if each.has_tables]
+    elsewhere = [_base(machine, each.disk) for each in found if each.has_tables and each not in whole]
+    aside = [
+        _base(machine, disk, name) for disk, _ in machine.in_use() for name in sorted(disk.lineages)
+        if name != METADATA and disk.lineages[name] is not None and disk.is_present and not disk.problem
+    ]  # fmt: skip
+    if not (whole or elsewhere or any(each.lineage and not lacks(each.lineage, served) for each in aside)):
+        _refuse_restore(machine, others, errors)
+    for each in whole:
+        if len(there := _there(machine, each, current, others)) >= each.end.configuration.quorum:
+            count = f"{len(there)} of {len(each.end.configuration.voters)}"
+            raise CommandFailed(f"the cluster needs no recovery: {count} members are there", NOT_NEEDED, 2)
+    for view in others:
+        if view.applied > (whole[0].end.index if whole else 0):
+            raise CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
+    present = [witnesses.folder_witness(machine, each.disk, METADATA, None) for each in current]
+    bases = Bases(
+        [_base(machine, each.disk, survivor=each) for each in whole],
+        sorted([*elsewhere, *aside], key=lambda each: -each.lineage.changed_at if each.lineage else 0),
+        served,
+        EndForks(tuple(filter(None, present))),
     )
+    return await new_member.make(machine, runtime, tell, bases, None if whole else _with_log(machine, current, others))
+
+
+def _base(machine: Machine, disk: Disk, name: str = METADATA, survivor: Survivor | None = None) -> Base:
+    assert disk.contents is not None and disk.contents.folder is not None
+    folder, member = disk.contents.folder, disk.lineages.get(name)
+    path, lineage = disk.path if name == METADATA else f"{disk.path}/{name}", member.logged if member else None
+    base = Base(path, folder.files, f"{folder.root}/{name}", lineage)
+    if survivor is None:
+        return base
+    voters, is_old = survivor.end.configuration.voters, lineage is not None and lacks(lineage, machine.memory.position)
+    lost = tuple(disk_of(each) for each in voters if disk_of(each) != disk_of(survivor.name))
+    return evolve(base, lost=lost, has_every_change=survivor.name in voters and len(voters) <= 2 and not is_old)
+
+
+def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:
+    """Those of the side that this machine follows, the longest log first."""
+    current = (each for each in found if each.disk.record and machine.has_current_member(each.disk.record))
+    return sorted(current, key=lambda each: (each.end.term, each.end.index), reverse=True)
+
+
+def _there(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
+    """The voters in the log of ``best`` that could go on with it.  None can, if it lacks what was served."""
+    known = {each.name: each.lineage for each in current if each.lineage is not None}
+    served, own = machine.memory.position, known.get(best.name)
+    if own is not None and is_behind(own, served, ()):
+        return set()
+    barred = held_back({name: each for name, each in known.items() if is_behind(each, served, known.values())})
+    barred |= {name for name, each in known.items() if own and have_parted(own.committed, each.committed)}
+    able = {*(each.name for each in current), *(view.node for view in others)} - barred
+    return set() if best.name in barred else able.intersection(best.end.configuration.voters)
+
+
+def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:
+    """Raises CommandFailed if a member may be left somewhere."""
+    answering = [disk_of(view.node) for view in others if view.applied]
+    may_open = {path: error for path, error in errors.items() if not isinstance(error, NotFound | StorageCorrupt)}
+    reasons = [f"run this on the machine of {name}, whose member answers" for name in answering]
+    reasons += survivors.unusable(may_open)
+    if doubts := new_member.doubts(machine):
+        reasons += [*doubts, "to restore a backup instead, stop `dfs serve` and run this without those folders"]
+    if reasons:
+        raise CommandFailed("no metadata member has survived on these disks", "; ".join(reasons), 3)
+
+
+# ---- the side that the owner names
+
+
+async def _choose(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None], path: str) -> str:
+    disk, name = await _folder_at(machine, runtime, path)
+    if name == METADATA and disk.record and (machine.is_of_our_side(disk.record) or not disk.record.member):
+        servers.has_members = True
+        served, own = await _served(machine, runtime), disk.member_lineage
+        if served is not None and (own is None or contains(served.lineage, own.committed)):
+            return await _keep(machine, runtime, tell, served)
+    async with survivors.members_stopped(servers, runtime):
+        _, errors = await survivors.find(machine, runtime)
+        if not (disk.is_present and disk.contents and name in (*disk.lineages, *disk.contents.set_aside, METADATA)):
+            raise CommandFailed(f"{path} has gone just now", "mount it, then run this command again")
+        if name == METADATA and not disk.contents.has_metadata:
+            hint = "name a folder that `dfs status` shows, or leave out --from"
+            raise CommandFailed(f"{path} has no metadata to go on from", hint, 3)
+        if name == METADATA and disk.path in errors:
+            raise CommandFailed(survivors.unusable({disk.path: errors[disk.path]})[0], "nothing was changed", 3)
+        ending = EndForks(tuple(witnesses.folders(machine))[:MAX_FORKS], machine.notes.epoch)
+        await new_member.make(machine, runtime, tell, Bases([_base(machine, disk, name)], ending=ending), None)
+    return await _finish(machine, servers, runtime, tell)
+
+
+async def _folder_at(machine: Machine, runtime: Runtime, path: str) -> tuple[Disk, str]:
+    """The disk and the name of the metadata that --from means.  A twin of a disk in use takes its place."""
+    named = {each.contents.path: each for each in machine.disks if each.contents and each.contents.record}
+    root, name = (path, "") if path in named else os.path.split(path)
+    disk, choices = named.get(root), "name a folder that `dfs status` shows"
+    if disk is None or disk.contents is None or name not in ("", METADATA, *disk.contents.set_aside):
+        raise CommandFailed(f"{path} is no metadata on a disk that `dfs serve` was started with", choices, 2)
+    if not name and disk.contents.set_aside:
+        folders = " or ".join(f"{root}/{each}" for each in (METADATA, *disk.contents.set_aside))
+        raise CommandFailed(f"{path} holds several states", f"name one of them: {folders}", 2)
+    machine.chosen, end = path, runtime.reactor.seconds() + HANGS_AFTER
+    while not disk.is_present and runtime.reactor.seconds() < end:
+        await pause(runtime.reactor, POLL)
+    if not disk.is_present:
+        raise CommandFailed(f"{root} {machine.complaint(disk) or 'is not served'}", "nothing was changed", 2)
+    return disk, name or METADATA
+
+
+async def _served(machine: Machine, runtime: Runtime) -> LineageReport | None:
+    """None if the side that this machine follows finds no leader."""
+    end = runtime.reactor.seconds() + LEADER_WAIT
+    while runtime.reactor.seconds() < end and len(machine.held_back) < len(machine.notes.members):
+        with suppress(DFSError):
+            async with connect(machine.addresses, runtime=runtime, login=machine.login, patience=2.0) as client:
+                if epoch_of((served := await client.monitor.lineage()).term) == machine.notes.epoch:
+                    return served
+        await pause(runtime.reactor, POLL)
+    return None
+
+
+async def _keep(machine: Machine, runtime: Runtime, tell: Callable[[str], None], served: LineageReport) -> str:
+    """The served side stays as it is, and gets the files that only the other sides have."""
+    try:
+        async with connect(machine.addresses, runtime=runtime, login=machine.login) as client:
+            await witnesses.report(machine, client, served)
+            if not (await client.monitor.lineage()).open_forks:
+                return "the cluster serves that state already, and no fork is open"
+            nodes = [node for node in await client.operator.nodes() if node.state is not NodeState.DEAD]
+        elsewhere = (node.address for node in nodes if node.name not in machine.notes.disks)
+        addresses = tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *elsewhere)))
+        settings = Settings(machine.key, machine.addresses, addresses, False, True, restore.PATIENCE, True)
+        report = await Rebuild(runtime, settings, restore.teller(tell)).run()
+    except DFSError as error:
+        raise CommandFailed(f"the fork is still open: {error.message}", "run this command again") from error
+    added, apart = report.verdicts[Verdict.RECOVERED], report.verdicts[Verdict.LOST_AND_FOUND]
+    return (
+        f"the cluster keeps the state that it serves, and the fork has ended. Files of the other side that were added: "
+        f"{added} under their names, and {apart} under {LOST}/. Its other changes are left out: renames, deletes, "
+        f"empty files, users and keys, locks, snapshots and settings. {restore.not_asked(report.absent)}"
+    ).strip()
+
+
+# ---- members that lack only their tables
 
 
 async def replay_by_itself(
@@ -183,17 +256,14 @@ async def replay_by_itself(
 
     :param elsewhere: addresses of the chunk servers of other machines.
     """
-    try:
-        views = await ask_all(runtime, list(machine.addresses), via=machine.login)
-    except DFSError:
-        views = []
-    if _serving_leader(views) or any(epoch_of(view.term) > machine.notes.epoch for view in views):
+    views = await _views(machine, runtime)
+    if _serving_leader(views):
         return ""
     others = [view for view in views if not machine.is_local(view.node) and epoch_of(view.term) == machine.notes.epoch]
     failures = []
-    async with _members_stopped(servers, runtime):
-        survivors, _ = await _survivors(machine, runtime)
-        for each in _replayable(machine, *_without_stale_tables(machine, survivors, others)):
+    async with survivors.members_stopped(servers, runtime):
+        found, _ = await survivors.find(machine, runtime)
+        for each in _replayable(machine, *_without_stale_tables(machine, found, others)):
             tell("no metadata member has sound tables; looking for their backup on the chunk servers")
             try:
                 return await new_member.replay(machine, runtime, tell, each.disk, elsewhere)
@@ -204,22 +274,16 @@ async def replay_by_itself(
     return ""
 
 
-def _replayable(machine: Machine, survivors: list[Survivor], others: list[Status]) -> list[Survivor]:
+def _replayable(machine: Machine, found: list[Survivor], others: list[Status]) -> list[Survivor]:
     """The voter with the longest log, and then those that can get the rest of it.
 
     A minority gets no tables, because a restore would find files that its log lacks.  One of two has every change."""
-    current = _current(machine, survivors)
+    current = _current(machine, found)
     if not current or any(each.has_tables for each in current) or any(view.applied for view in others):
         return []
     if len(current[0].end.configuration.voters) > 2 and _with_log(machine, current, others) is None:
         return []
     return _near(current)
-
-
-def _current(machine: Machine, survivors: list[Survivor]) -> list[Survivor]:
-    """Those of the present history, the longest log first."""
-    current = (each for each in survivors if each.disk.record and machine.has_current_member(each.disk.record))
-    return sorted(current, key=lambda each: (each.end.term, each.end.index), reverse=True)
 
 
 def _near(current: list[Survivor]) -> list[Survivor]:
@@ -230,222 +294,27 @@ def _near(current: list[Survivor]) -> list[Survivor]:
 
 
 def _without_stale_tables(
-    machine: Machine, survivors: list[Survivor], others: list[Status]
+    machine: Machine, found: list[Survivor], others: list[Status]
 ) -> tuple[list[Survivor], list[Status]]:
     """The same members.  If they are a majority but none with tables can ever lead, they count as having no tables.
 
     A learner cannot lead, nor can a voter that needs entries which the others have compacted away."""
-    current = _current(machine, survivors)
+    current = _current(machine, found)
     if _with_log(machine, current, others) is None:
-        return survivors, others
+        return found, others
     base = min((each.end.base for each in _near(current)), default=0)
     reach = {each.name: each.end.index for each in current if each.has_tables}
     reach |= {view.node: view.applied for view in others if view.applied}
     if any(index >= base for name, index in reach.items() if name in current[0].end.configuration.voters):
-        return survivors, others
-    lacking = [evolve(each, has_tables=False) if each.name in reach else each for each in survivors]
+        return found, others
+    lacking = [evolve(each, has_tables=False) if each.name in reach else each for each in found]
     return lacking, [evolve(view, applied=0) for view in others]
 
 
-def _other_disk(machine: Machine, name: str, survivor: str) -> KnownDisk | None:
-    return None if name == survivor else machine.notes.disks.get(disk_of(name))
-
-
-@asynccontextmanager
-async def _members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[None]:
-    """One that hangs on its disk is not waited for longer.  Its folder stays locked, so it is no survivor."""
-    servers.has_members = False
-    try:
-        end = runtime.reactor.seconds() + TIMEOUT / 2
-        while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
-            await pause(runtime.reactor, POLL)
-        yield
-    finally:
-        servers.has_members = True
-
-
-@frozen
-class Survivor:
-    """A member whose log can be read. ``written`` is a wall time until which it has all changes, if that is known.
-    One without tables still counts for a majority, but cannot go on alone."""
-
-    name: str
-    disk: Disk
-    folder: Folder
-    end: LogEnd
-    written: float | None
-    has_tables: bool
-
-
-async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
-    """Also those of earlier histories. Returns why the other members are unusable too, by path."""
-    survivors, errors = [], dict[str, Exception]()
-    for disk, record in machine.in_use():
-        folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
-        if record.member and only in ("", record.member) and folder is not None:
-            try:
-                work = disk.lane.run(_inspect, folder, record.recovery is not None)
-                end, written = await deadline(work, TIMEOUT, runtime.reactor)
-                looking = disk.lane.run(has_tables, folder.files, f"{folder.root}/{METADATA}")
-                is_whole = await deadline(looking, TIMEOUT, runtime.reactor)
-                survivors.append(Survivor(record.member, disk, folder, end, written, is_whole))
-            except (RaftError, DiskError, DeadlineExceeded) as error:
-                errors[disk.path] = error
-    return survivors, errors
-
-
-def _unusable(errors: Mapping[str, Exception]) -> list[str]:
-    return [f"the member on {path} is unusable: {error}" for path, error in errors.items()]
-
-
-def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:
-    """Raises CommandFailed if a member may be left somewhere."""
-    answering = [disk_of(view.node) for view in others if view.applied]
-    may_open = {path: error for path, error in errors.items() if not isinstance(error, NotFound | StorageCorrupt)}
-    reasons = [f"run this on the machine of {name}, whose member answers" for name in answering] + _unusable(may_open)
-    if doubts := new_member.doubts(machine):
-        reasons += [*doubts, "to restore a backup instead, stop `dfs serve` and run this without those folders"]
-    if reasons:
-        raise CommandFailed("no metadata member has survived on these disks", "; ".join(reasons), 3)
-
-
-def _there(best: Survivor, survivors: list[Survivor], others: list[Status]) -> set[str]:
-    """The voters in the log of ``best`` that can run."""
-    able = (each.name for each in survivors if each.disk.record and each.disk.record.recovery is None)
-    return {*able, *(view.node for view in others)}.intersection(best.end.configuration.voters)
-
-
-def _with_log(machine: Machine, survivors: list[Survivor], others: list[Status]) -> Disk | None:
+def _with_log(machine: Machine, current: list[Survivor], others: list[Status]) -> Disk | None:
     """That of the longest log, if the members could go on as they are once it has tables."""
-    best = max(survivors, key=lambda each: (each.end.term, each.end.index), default=None)
-    if best is None or epoch_of(best.end.term) < max(machine.notes.epoch, machine.served_epoch):
+    if not current:
         return None
-    there = _there(best, survivors, others)
+    best = current[0]
+    there = _there(machine, best, current, others)
     return best.disk if best.name in there and len(there) >= best.end.configuration.quorum else None
-
-
-async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell: Callable[[str], None]) -> str:
-    """Returns "" if it has begun to restore a member."""
-    epoch = machine.notes.epoch
-    survivors, errors = await _survivors(machine, runtime)
-    if epoch != machine.notes.epoch:
-        raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
-    survivors, others = _without_stale_tables(machine, survivors, others)
-    if not any(each.has_tables for each in survivors):
-        _refuse_restore(machine, others, errors)
-        return await new_member.make(machine, runtime, tell, _with_log(machine, survivors, others))
-    best = max(survivors, key=lambda each: (each.has_tables, each.end.term, each.end.index))
-    voters = best.end.configuration.voters
-    is_outdated = epoch_of(best.end.term) < max(epoch, machine.served_epoch)
-    there = _there(best, survivors, others)
-    if len(there) >= best.end.configuration.quorum and not is_outdated:
-        raise CommandFailed(
-            f"the cluster needs no recovery: {len(there)} of {len(voters)} members are there", NOT_NEEDED, 2
-        )
-    for view in others:
-        if view.applied > best.end.index or is_outdated:
-            raise CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
-    has_gone_on = is_outdated and (epoch_of(best.end.term) < epoch or machine.served_epoch not in _interrupted(machine))
-    await _make_only_member(machine, best, runtime)
-    lost = ", ".join(disk_of(each) for each in voters if disk_of(each) != disk_of(best.name))
-    done = f"the cluster goes on from the metadata on {best.disk.path}{f', without that on {lost}' * bool(lost)}."
-    if best.written is None:
-        done += " It is not known when this member last wrote."
-    else:
-        done += f" This member last wrote at {datetime.fromtimestamp(best.written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
-    if best.name in voters and len(voters) <= 2 and not is_outdated:
-        return f"{done} It has every change, unless the cluster has gone on without this disk since then."
-    return (
-        f"{done} Changes from about then on {'are' if has_gone_on else 'may be'} missing: uploads, deletions, renames, "
-        "and changes of users and keys. `dfs fsck` names the files whose bytes were on the lost disks only."
-    )
-
-
-def _interrupted(machine: Machine) -> list[int]:
-    """The epochs of the recoveries that were begun on these disks and not finished."""
-    return [record.recovery.epoch for _, record in machine.in_use() if record.recovery]
-
-
-def _inspect(folder: Folder, is_interrupted: bool) -> tuple[LogEnd, float | None]:
-    """The end of the disk's log, and the time of its last entry that has one.  The time of the log's file would be that
-    of the member's last start."""
-    files, log = folder.files, f"{folder.root}/{METADATA}/raft"
-    if not was_damaged(files, f"{folder.root}/{METADATA}"):
-        files.stat(f"{folder.root}/{METADATA}/tables/STORE")
-    end = log_end(files, log, is_interrupted)
-    with closing(last_commands(files, log)) as payloads, suppress(NotUnderstood, Malformed):
-        for payload in islice(payloads, SEARCHED):
-            if 0 < (wall_ms := getattr(decode_command(payload)[1], "wall_ms", 0)) < MOST_MS:
-                return end, wall_ms / 1000
-    return end, None
-
-
-async def _make_only_member(
-    machine: Machine, survivor: Survivor, runtime: Runtime, continues: int | None = None
-) -> None:
-    """The other members of this machine do not run again, and the steward clears their folders.
-
-    :param continues: the epoch of which the survivor has every change, so that no id has to be skipped.
-    """
-    disk = survivor.disk
-    if disk.record is None or disk.record.member != survivor.name:
-        raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
-    known = max(machine.notes.epoch, machine.served_epoch, survivor.end.epoch, *_interrupted(machine))
-    before = disk.record.recovery
-    recovery = Recovery(next_epoch(known, runtime.wall_time(), runtime.random.random()), continues)
-    disk.record = evolve(disk.record, recovery=recovery)
-    await machine.saved()
-    if disk.saved is None or disk.saved.recovery != recovery:
-        disk.record = disk.record and evolve(disk.record, recovery=before)
-        raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", AGAIN)
-    await _carry_out(machine, disk, survivor.folder, recovery, runtime)
-
-
-async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
-    """It may be repeated after a crash at any step."""
-    assert disk.saved is not None
-    former, number = machine.notes.epoch, disk.saved.member_number + 1
-    name, log = member_name(disk.saved.name, number), f"{folder.root}/{METADATA}/raft"
-    command = encode_command(0, draw_skip(runtime.entropy, recovery.epoch)) if recovery.continues is None else b""
-    try:
-        work = disk.lane.run(go_on_alone, folder.files, log, name, command, recovery.epoch)
-        epoch = await deadline(work, TIMEOUT, runtime.reactor)
-    except DeadlineExceeded as error:
-        raise CommandFailed(f"the recovery failed: {disk.path} does not answer", AGAIN) from error
-    except (RaftError, DiskError) as error:
-        raise CommandFailed(f"the recovery failed: {error}", AGAIN) from error
-    if recovery.continues is None and machine.notes.epoch == former:
-        await machine.remember_epoch(recovery.epoch)
-    if disk.record is None or machine.notes.epoch != former:
-        raise CommandFailed("the disks have changed just now", "see `dfs status`, then run this command again")
-    disk.record = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None)
-    members = {name: str(Address(machine.host, disk.record.member_port))}
-    machine.note(epoch=epoch, members=members, is_founding=False, continues=recovery.continues)
-    await machine.saved()
-    await machine.remember_epoch()
-
-
-def needs_owner(machine: Machine, recovery: Recovery) -> bool:
-    """Whether the other members can have gone on without this interrupted recovery: they are a majority, and the
-    machine has not kept them from running."""
-    return recovery.continues is None and len(machine.notes.members) > 2 and recovery.epoch > machine.served_epoch
-
-
-async def resume(machine: Machine, runtime: Runtime, is_leaderless: bool) -> str:
-    """Finish a recovery that was interrupted, unless a later one is known.  Its member does not run meanwhile.
-
-    The members that were given up may have returned and taken changes since.  So one that loses changes waits until
-    the cluster ``is_leaderless``, and for the owner if :func:`needs_owner`.  Under a leader the steward replaces its
-    member, and that ends it.
-
-    Returns what to tell the owner, or "" if there was none. Raises CommandFailed."""
-    for disk, record in machine.in_use():
-        folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None
-        recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None
-        if recovery is None or needs_owner(machine, recovery) or (recovery.continues is None and not is_leaderless):
-            continue
-        if folder and recovery.epoch >= max(machine.notes.epoch, machine.served_epoch):
-            await _carry_out(machine, disk, folder, recovery, runtime)
-            lost = "" if recovery.continues is not None else "; changes that it had missed are missing"
-            return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}{lost}"
-    return ""

@@ -1,11 +1,11 @@
-"""Brings the metadata back when no member is left (doc/adr/metadata-backup.md).
+"""The one recovery: a new only member, from another member's folder or from a backup (doc/adr/lineage.md).
 
-1. :func:`prepare` reads the newest backup from the chunk servers into a new member's folder, beside the usual one.
+1. :func:`prepare` copies the newest base into a new member's folder, beside the usual one.
 2. The caller records that member on its disk, and calls :func:`install`.  Then the member can run.
-3. :func:`finish` adds the files that are newer than the backup, and names those whose chunks are gone.
+3. :func:`finish` adds the files that are newer than the base, and names those whose chunks are gone.
 
-A kill before the end of step 2 leaves no member, so the next recovery begins again.  After it the file UNFINISHED says
-that step 3 is due, which may be repeated.
+A kill before the end of step 2 leaves every base as it was, so the next recovery begins again.  After it the file
+UNFINISHED says that step 3 is due, which may be repeated.
 
 If a member has lost only its tables, and its log reaches back to the backup, step 1 gives it the tables of the backup.
 Raft then replays the log, so the history stays the same and no further step is needed.  :func:`replay` does only that.
@@ -19,27 +19,32 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from posixpath import dirname
 
-from attrs import asdict, frozen
+from attrs import asdict, evolve, frozen
 
-from dfs.client.admin.rebuild import Rebuild, Settings
+from dfs.client.admin.rebuild import NO_FORKS, Rebuild, Settings
 from dfs.client.admin.recovery import Candidate, Finding, Verdict
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.disk.errors import DiskError
+from dfs.codec.compile import Codec
+from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
-from dfs.kv.errors import StoreError
+from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
 from dfs.metaserver.damaged_tables import MOST_REPLAYS, note_replay, recent_replays, take_tables
-from dfs.metaserver.restored_folder import Held, Restored, RestoredFolder
-from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key
+from dfs.metaserver.lineage_file import read_member
+from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder
+from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
+from dfs.protocol.lineage import Lineage, contains, have_parted
+from dfs.protocol.messages import EndForks
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import LOST
-from dfs.raft.errors import RaftError
+from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import ILane, Runtime
+from dfs.serve.precedence import newest
 
 UNFINISHED = "restore.json"
 PATIENCE = 30.0
@@ -74,8 +79,51 @@ class Cluster:
 
 
 @frozen
+class Base:
+    """The folder of a stopped member.
+
+    :ivar path: what the owner calls it.
+    :ivar lineage: None if it is not known.
+    :ivar lost: the disks of the other voters of its side.
+    :ivar has_every_change: it is one of at most two voters.
+    """
+
+    path: str
+    disk: IDisk
+    folder: str
+    lineage: Lineage | None
+    lost: tuple[str, ...] = ()
+    has_every_change: bool = False
+
+
+@frozen
+class Bases:
+    """What a recovery may go on from, besides the backups.
+
+    :ivar current: those of the side that was served.  They go before the backups, and these before the ``others``.
+    :ivar served: the position that this machine remembers.
+    :ivar ending: the folders that the owner gives up with this command.  If it overrules a side, the owner has named
+        the base, and no backup is looked at.
+    """
+
+    current: Sequence[Base] = ()
+    others: Sequence[Base] = ()
+    served: Lineage = Lineage()
+    ending: EndForks = NO_FORKS
+
+    @property
+    def is_named(self) -> bool:
+        return self.ending.overruled is not None
+
+
+@frozen
 class Progress:
-    """What step 3 needs of step 1.  ``wall_ms`` is the time of the backup, 0 without one."""
+    """What step 3 needs of step 1.
+
+    :ivar wall_ms: the time of the base, or 0.
+    :ivar path: of the base, or "" unless that was a member.
+    :ivar ending: an EndForks, in hex.
+    """
 
     wall_ms: int
     chunk_servers: Sequence[str]
@@ -86,37 +134,48 @@ class Progress:
     multiparts: int
     expiring: Sequence[str]
     mirrors: Sequence[str]
+    path: str = ""
+    lost: Sequence[str] = ()
+    has_every_change: bool = False
+    ending: str = ""
+
+
+_ENDING: Codec[EndForks] = Codec(EndForks, 1)
 
 
 async def prepare(
-    runtime: Runtime, cluster: Cluster, place: Place, member: str, epoch: int, tell: Callable[[str], None]
-) -> int | None:
-    """Step 1.  Returns the epoch of the new history, or None if the log goes on.  Raises CommandFailed."""
-    search = Rebuild(runtime, Settings(cluster.key, (), cluster.chunk_servers, True, False, PATIENCE), lambda _: None)
+    runtime: Runtime, cluster: Cluster, place: Place, member: str, epoch: int, tell: Callable[[str], None],
+    bases: Bases = Bases(),
+) -> Restored | None:  # fmt: skip
+    """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
+    is_optional = bool(bases.current)  # a member needs no chunk server to go on
+    settings = Settings(cluster.key, (), cluster.chunk_servers, True, is_optional, PATIENCE, is_optional)
+    search = Rebuild(runtime, settings, lambda _: None)
     try:
-        folder, wall_ms = await _load_newest(search, await search.find_backups(), cluster, place, tell)
-        if not wall_ms and cluster.has_other_machines:
-            await place.lane.run(folder.close)
-            hint = "mount their disks on this machine too, and name them in this command"
-            raise CommandFailed("these disks hold no usable backup of the metadata, but other machines may", hint, 3)
+        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, place, tell)
         try:
-            if place.has_log and await place.lane.run(_leave_to_the_log, folder, place):
+            if not (base or wall_ms):
+                _refuse_nothing(cluster, bases)
+            if place.has_log and not base and await place.lane.run(_leave_to_the_log, folder, place):
                 return None
             known = await place.lane.run(folder.chunk_servers)
             absent = [name for name in known if name not in search.report.servers]
             more = [known[name] for name in absent if await search.answers(name, known[name])]
             if not more:
                 held = Held(search.founding, *search.highest, search.copies)
-                done: Restored = await place.lane.run(folder.finish, member, held, epoch, runtime.entropy)
+                choice = _choice(folder.lineage, bases)
+                done: Restored = await place.lane.run(folder.finish, member, held, epoch, choice, runtime)
         finally:
             await place.lane.run(folder.close)
         if more:  # they may have a newer backup, and higher ids
-            wider = Cluster(cluster.key, (*cluster.chunk_servers, *more))
-            return await prepare(runtime, wider, place, member, epoch, tell)
+            wider = Cluster(cluster.key, tuple(dict.fromkeys((*cluster.chunk_servers, *more))))
+            return await prepare(runtime, wider, place, member, epoch, tell, bases)
         progress = Progress(
             wall_ms, cluster.chunk_servers, absent, done.known_below, done.unknown, done.last_id, done.multiparts,
-            done.expiring, done.mirrors,
+            done.expiring, done.mirrors, ending=_ENDING.encode(bases.ending).hex(),
         )  # fmt: skip
+        if base is not None:
+            progress = evolve(progress, path=base.path, lost=base.lost, has_every_change=base.has_every_change)
         await place.lane.run(_write_progress, place, progress)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
@@ -124,7 +183,22 @@ async def prepare(
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {AGAIN}") from error
     finally:
         await search.close()
-    return done.epoch
+    return done
+
+
+def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
+    """Raises CommandFailed unless the names are to be rebuilt from the chunks alone."""
+    if bases.is_named:
+        raise CommandFailed(f"the metadata in {bases.current[0].path} cannot be used", "nothing was changed", 3)
+    if cluster.has_other_machines:
+        hint = "mount their disks on this machine too, and name them in this command"
+        raise CommandFailed("these disks hold no usable backup of the metadata, but other machines may", hint, 3)
+
+
+def _choice(lineage: Lineage, bases: Bases) -> Choice:
+    if bases.is_named:
+        return Choice.OF_THE_OWNER
+    return Choice.NONE if all(contains(lineage, fork.lineage) for fork in bases.ending.forks) else Choice.FORCED
 
 
 async def replay(runtime: Runtime, cluster: Cluster, place: Place, tell: Callable[[str], None]) -> None:
@@ -134,7 +208,7 @@ async def replay(runtime: Runtime, cluster: Cluster, place: Place, tell: Callabl
     try:
         if len(await place.lane.run(recent_replays, place.disk, place.folder, runtime.wall_time())) >= MOST_REPLAYS:
             raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
-        folder, wall_ms = await _load_newest(search, await search.find_backups(), cluster, place, tell)
+        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, place, tell)
         if not await place.lane.run(_replay, folder, place, runtime.wall_time()):
             outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
@@ -152,11 +226,49 @@ def _replay(folder: RestoredFolder, place: Place, now: float) -> bool:
 
 
 async def _load_newest(
-    search: Rebuild, backups: Sequence[Candidate], cluster: Cluster, place: Place, tell: Callable[[str], None]
-) -> tuple[RestoredFolder, int]:
-    """The folder with the newest backup that is sound, and its time; or else empty, and 0."""
-    ring = Ring.decode(cluster.key)
-    folder = await place.lane.run(RestoredFolder, place.disk, place.draft, ring.cluster, open_tables, place.engine)
+    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, place: Place,
+    tell: Callable[[str], None],
+) -> tuple[RestoredFolder, Base | None, int]:  # fmt: skip
+    """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
+    ring, backups = Ring.decode(cluster.key), [] if bases.is_named else backups[::-1]
+    positions = {backup.file_id: await _position(search, backup) for backup in backups}
+    left: list[Base | Candidate] = [*bases.current, *backups, *bases.others]
+
+    def lineage_of(base: Base | Candidate) -> Lineage | None:
+        return base.lineage if isinstance(base, Base) else positions[base.file_id]
+
+    while True:
+        folder = await place.lane.run(RestoredFolder, place.disk, place.draft, ring.cluster, open_tables, place.engine)
+        if not left:
+            return folder, None, 0
+        left.remove(base := newest(left, lineage_of, bases.served))
+        try:
+            if isinstance(base, Base):
+                await place.lane.run(folder.copy_member, base.disk, base.folder)
+                return folder, base, folder.wall_ms
+            return folder, None, await _load_backup(search, base, ring, folder, place)
+        except (ValueError, StoreCorrupt, StorageCorrupt, NotFound) as error:
+            why = str(error) if isinstance(error, BadBackup) else f"is damaged: {error}"
+            if isinstance(base, Base):
+                tell(f"the metadata on {base.path} {why}")
+            else:
+                tell(f"the backup of the metadata from {_when(base.created_ms)} {why}")
+            await place.lane.run(folder.close)
+        except Exception:
+            await place.lane.run(folder.close)
+            raise
+
+
+async def _position(search: Rebuild, backup: Candidate) -> Lineage | None:
+    """None if it has none, or is damaged.  The attempt to load it tells the owner of that."""
+    with suppress(BadBackup):
+        if backup.whole and (head := read_head(await search.read_chunk(backup.file_id, backup.chunks[0]))):
+            return head.position
+    return None
+
+
+async def _load_backup(search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, place: Place) -> int:
+    """Returns its time.  Raises ValueError."""
 
     def key_of(head: BackupHead) -> bytes:
         for key in ring.keys:
@@ -164,26 +276,14 @@ async def _load_newest(
                 return backup_key(key.secret, head.salt)
         raise BadBackup("needs a key of the cluster that was retired")
 
-    try:
-        for backup in reversed(backups):
-            reader, sink = BackupReader(key_of), await place.lane.run(folder.receive)
-            try:
-                if not backup.whole:
-                    raise BadBackup("is not complete on these disks")
-                async for chunk in search.read(backup):
-                    await place.lane.run(_feed, reader, sink, chunk)
-                await place.lane.run(sink.commit)
-            except ValueError as error:
-                await place.lane.run(sink.abort)
-                why = str(error) if isinstance(error, BadBackup) else f"is damaged: {error}"
-                tell(f"the backup of the metadata from {_when(backup.created_ms)} {why}")
-            else:
-                assert reader.head is not None
-                return folder, reader.head.wall_ms
-    except Exception:
-        await place.lane.run(folder.close)
-        raise
-    return folder, 0
+    if not backup.whole:
+        raise BadBackup("is not complete on these disks")
+    reader, sink = BackupReader(key_of), await place.lane.run(folder.receive)
+    for chunk in backup.chunks:
+        await place.lane.run(_feed, reader, sink, await search.read_chunk(backup.file_id, chunk))
+    await place.lane.run(sink.commit)
+    assert reader.head is not None
+    return reader.head.wall_ms
 
 
 def _leave_to_the_log(folder: RestoredFolder, place: Place, unasked_at: float | None = None) -> bool:
@@ -191,6 +291,9 @@ def _leave_to_the_log(folder: RestoredFolder, place: Place, unasked_at: float | 
 
     :param unasked_at: the wall time, if no person has asked for this.
     """
+    member = read_member(place.disk, place.folder)
+    if member is not None and have_parted(folder.lineage, member.logged):
+        return False
     if not can_replay(place.disk, f"{place.folder}/raft", folder.mark):
         return False
     folder.close()
@@ -242,18 +345,14 @@ async def finish(
     :param tell: gets a sentence for each file that did not come back.
     """
 
-    def show(finding: Finding) -> None:
-        if finding.verdict is Verdict.INCOMPLETE:
-            tell(f"{finding.name!r} is not complete on the disks, and is left out: {finding.sentence}")
-        elif finding.verdict is Verdict.REFUSED:
-            tell(f"{finding.name!r} is left out: {finding.sentence}")
-
     try:
         progress = await place.lane.run(_read_progress, place)
         addresses = tuple(dict.fromkeys((*cluster.chunk_servers, *progress.chunk_servers)))
-        rebuild = Rebuild(runtime, Settings(cluster.key, meta, addresses, False, True, PATIENCE), show)
-        report = await rebuild.run(progress.known_below, range(*progress.unknown))
-        if silent := [address for address in report.absent if address in cluster.chunk_servers]:
+        settings = Settings(cluster.key, meta, addresses, False, True, PATIENCE, may_find_none=bool(progress.path))
+        rebuild = Rebuild(runtime, settings, teller(tell))
+        ending = _ENDING.decode(bytes.fromhex(progress.ending)) if progress.ending else NO_FORKS
+        report = await rebuild.run(progress.known_below, range(*progress.unknown), ending)
+        if silent := [each for each in report.absent if each in cluster.chunk_servers and not progress.path]:
             raise CommandFailed(f"the recovery failed: the chunk server at {silent[0]} does not answer", AGAIN)
         gone = 0
         async for part in client.survey():
@@ -274,19 +373,51 @@ def _when(wall_ms: int) -> str:
     return f"{datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}"
 
 
-def _outcome(progress: Progress, absent: Sequence[str], gone: int, has_apart: bool) -> str:
+def teller(tell: Callable[[str], None]) -> Callable[[Finding], None]:
+    """Gives ``tell`` a sentence for each file that did not come back."""
+
+    def show(finding: Finding) -> None:
+        if finding.verdict is Verdict.INCOMPLETE:
+            tell(f"{finding.name!r} is not complete on the disks, and is left out: {finding.sentence}")
+        elif finding.verdict is Verdict.REFUSED:
+            tell(f"{finding.name!r} is left out: {finding.sentence}")
+
+    return show
+
+
+def not_asked(absent: Sequence[str]) -> str:
+    if not absent:
+        return ""
+    then = "If one returns, serve it too; `dfs status` then says how its files are added."
+    return f"These disks were not asked: {', '.join(absent)}. {then}"
+
+
+def _origin(progress: Progress) -> str:
+    later = (
+        "Other changes from then on may be missing: renames, deletes, empty files, users and keys, locks, snapshots "
+        "and settings. Revoke again any key that was revoked since."
+    )
+    trash = "What is in the trash now stays until `dfs trash empty`, with the files that newer ones have replaced."
+    if progress.path:
+        without = f", without that on {', '.join(progress.lost)}" * bool(progress.lost)
+        wrote = f" This member last wrote at {_when(progress.wall_ms)}." * bool(progress.wall_ms)
+        rest = f"The files that were stored later are added. {later}"
+        if progress.has_every_change:
+            rest = "It has every change, unless the cluster has gone on without this disk since then."
+        return f"the cluster goes on from the metadata on {progress.path}{without}.{wrote} {rest} {trash}"
     if progress.wall_ms:
-        said = [
+        return (
             f"the metadata is restored from its backup of {_when(progress.wall_ms)}, and the files that were stored "
-            "later are added. Other changes from then on may be missing: renames, deletes, empty files, users and "
-            "keys, locks, snapshots and settings. Revoke again any key that was revoked since. What is in the trash "
-            "now stays until `dfs trash empty`, with the files that newer ones have replaced."
-        ]
-    else:
-        said = [
-            "no backup of the metadata could be used, so the files are rebuilt under the names of their uploads. "
-            "Renames, deletes, empty files, users, locks, snapshots and settings are lost."
-        ]
+            f"later are added. {later} {trash}"
+        )
+    return (
+        "no backup of the metadata could be used, so the files are rebuilt under the names of their uploads. "
+        "Renames, deletes, empty files, users, locks, snapshots and settings are lost."
+    )
+
+
+def _outcome(progress: Progress, absent: Sequence[str], gone: int, has_apart: bool) -> str:
+    said = [_origin(progress)]
     if gone:
         said.append(f"Files whose chunks are gone: {gone}. They were deleted since, or lie on a disk that is missing.")
     if has_apart:
@@ -298,7 +429,4 @@ def _outcome(progress: Progress, absent: Sequence[str], gone: int, has_apart: bo
         said.append(f"Mirrors that wait for `dfs mirror confirm`, because their targets may have newer files: {names}.")
     if progress.multiparts:
         said.append(f"Multipart uploads that were open, and now stay until they are aborted: {progress.multiparts}.")
-    if absent:
-        said.append(f"These disks were not asked: {', '.join(absent)}.")
-        said.append("If one returns, serve it too, and `dfs rebuild --dir DISK` adds its files.")
-    return " ".join(said)
+    return " ".join([*said, not_asked(absent)]).strip()

@@ -212,7 +212,7 @@ class Servers:
             if disk.saved is not None:
                 if record.has_chunks:
                     yield self._chunk_server(disk, record)
-                is_member = machine.has_current_member(record) and record.member not in self.dismissed
+                is_member = machine.has_current_member(record) and record.member in machine.cleared - self.dismissed
                 if self.has_members and is_member and disk.saved.member == record.member:
                     yield self._member(disk, record)
         if self.has_gateway:

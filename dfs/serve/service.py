@@ -14,7 +14,7 @@ from dfs.client.errors import DFSError
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, machine_of
-from dfs.serve import new_member, recover
+from dfs.serve import new_member, recover, recover_request, survivors
 from dfs.serve.lost_tables import LostTables
 from dfs.serve.machine import Machine
 from dfs.serve.members import VOTERS
@@ -77,6 +77,8 @@ class Service:
         try:
             while not signals and not failures and not self._is_retired():
                 self._machine.tend()
+                if self._servers.has_members:
+                    self._steward.sides.tend()
                 self._servers.tend()
                 await pause(self._runtime.reactor, self._interval() / 4)
         except Exception:
@@ -96,6 +98,7 @@ class Service:
         for loop in loops:
             loop.cancel()
         try:
+            await self._steward.finish()
             await self._servers.stop()
         finally:
             await self._machine.release()
@@ -115,15 +118,19 @@ class Service:
     async def _keep_stewarding(self, is_new: bool, must_recover: bool, announcer: IAnnouncer) -> None:
         machine, servers, steward = self._machine, self._servers, self._steward
         is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
+        if not machine.unused_twins():
+            await machine.memory.write()  # the disks' notes no longer have their former paths
         if must_recover:
-            self._tell(await recover.go_on(machine, servers, self._runtime, self._tell))
+            while not steward.sides.tend():
+                await machine.tend_once()
+            await self._recover(machine.options.base)
         seen: set[str] = set()
         while not self._is_stopping:
             present = {record.name for disk, record in machine.in_use() if disk.is_present}
             if present - seen and (outcome := await new_member.finish(machine, servers, self._runtime, self._tell)):
                 self._tell(outcome)  # of a restore that was interrupted; its disk may be mounted late
             seen |= present
-            await recover.answer_requests(machine, servers, self._runtime, self._tell)
+            await recover_request.answer(machine, self._runtime, self._recover)
             try:
                 await steward.round()
                 self._note_trouble("" if steward.view else self._no_leader())
@@ -131,7 +138,6 @@ class Service:
                 self._note_trouble(error.message if steward.status else self._no_leader())
             await self._replace_lost_tables()
             await self._go_on_alone()
-            await machine.remember_epoch()
             await announcer.save_login()
             if self._is_stopping:
                 return
@@ -142,6 +148,12 @@ class Service:
             if view is not None and is_ready and not self._is_announced:
                 self._is_announced = await announcer.announce(steward, view)
             await pause(self._runtime.reactor, self._interval())
+
+    async def _recover(self, base: str) -> str:
+        """Raises CommandFailed."""
+        outcome = await recover.go_on(self._machine, self._servers, self._runtime, self._tell, base)
+        self._tell(outcome)
+        return outcome
 
     def _is_ready(self, view: View, is_new: bool) -> bool:
         """With peers the own members must have caught up, and those of replaced disks must have their successors.
@@ -175,11 +187,11 @@ class Service:
         """Where that needs nobody's decision."""
         machine, servers = self._machine, self._servers
         try:
-            if outcome := await recover.resume(machine, self._runtime, self._steward.is_leaderless):
+            if outcome := await survivors.resume(machine, self._runtime):
                 servers.restart_others()
             elif (member := self._steward.lone_survivor()) and not self._is_stopping:
                 self._steward.wait_for_leader()
-                outcome = await recover.go_on_by_itself(machine, servers, self._runtime, member)
+                outcome = await survivors.go_on_by_itself(machine, servers, self._runtime, member)
         except CommandFailed as failure:
             outcome = f"the cluster cannot go on with one member: {failure.message}"
         if outcome and outcome != self._outcome:
@@ -206,7 +218,7 @@ class Service:
         answering = {each["name"] for each in status["meta"] if each["role"] != "unreachable"} if status else set()
         silent = [disk for disk, record in machine.in_use() if record.member and record.member not in answering]
         full = [disk.path for disk in silent if disk.contents and disk.contents.is_full]
-        if full and 2 * (len(answering) + len(full)) > len(machine.notes.members) and not machine.is_behind:
+        if full and 2 * (len(answering) + len(full)) > len(machine.notes.members) and not machine.held_back:
             return (
                 f"nothing is served, because the metadata cannot be written on a full disk: {', '.join(full)}. "
                 "Remove what other programs have stored there, and the service goes on by itself"
@@ -227,13 +239,13 @@ class Service:
             reading = shlex.join(["dfs", "serve", "--read-only", *machine.options.words])
             look = f"`{reading}` shows the files meanwhile, and changes nothing. "
         for disk, record in machine.in_use():
-            if record.recovery and recover.needs_owner(machine, record.recovery):
+            if record.recovery and record.recovery.continues is None:
                 return (
                     f"nothing is served, because a recovery on {disk.path} was interrupted, and the other members may "
                     f"have gone on since. {look}Bring the members back; or, if they are lost for good, run it again: "
                     f"{recovery}"
                 )
-        if machine.is_behind:
+        if machine.held_back:
             absent = ", ".join(known.path for known in machine.absent().values()) or "its other disks"
             return (
                 "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from attrs import evolve, frozen
+from twisted.internet.defer import Deferred
 
 from dfs.client.admin.members import NoSuchMember
 from dfs.client.admin.status import ask
@@ -21,11 +22,12 @@ from dfs.client.health import Health
 from dfs.protocol.messages import Backups, GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
-from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
-from dfs.serve import labels
+from dfs.runtime.timeout import deadline
+from dfs.serve import labels, witnesses
 from dfs.serve import members as plan
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.copies import is_too_strict, next_scheme
@@ -33,8 +35,9 @@ from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.metadata_disk import MetadataDisks, host_of_member
 from dfs.serve.servers import Servers
+from dfs.serve.sides import Sides
 
-PATIENCE = 3.0
+PATIENCE, LAST_LOOK = 3.0, 0.5
 BALANCE = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
@@ -84,6 +87,7 @@ class Steward:
         self._pair: tuple[int, frozenset[str]] = 0, frozenset()  # an epoch and its only two members, if both are here
         self._led_at = runtime.reactor.seconds()
         self._has_grown = False
+        self.sides = Sides(machine, servers, runtime, dead_after)
         self._backups = BackupSchedule(runtime, tell)
         self._metadata = MetadataDisks(machine, runtime.reactor.seconds, dead_after, tell)
 
@@ -100,8 +104,12 @@ class Steward:
             self.status = status = await client.monitor.status()
             if status["leader"] is None:
                 await self._follow_hints()
-            if not self._follow_epoch(status):
+            self._epoch = machine.notes.epoch
+            if await self.sides.meet(client, status):
                 self._follow_members(status)
+            else:
+                status["leader"] = None  # that of another side
+                await self.close()
             if status["leader"] is None or client is not await self._connect():
                 self.view = None
                 return
@@ -109,7 +117,7 @@ class Steward:
                 self.wait_for_leader()
             self.view = await self._work(client, status)
         except DFSError:
-            self.view = None
+            self.view, machine.is_led = None, False
             raise
 
     def lone_survivor(self) -> str:
@@ -142,6 +150,16 @@ class Steward:
         """Whether :meth:`lone_survivor` may name a member."""
         return bool(self._pair[1]) and self._pair[0] == self._machine.notes.epoch
 
+    async def finish(self) -> None:
+        """Before the members stop: remember how far the cluster has come."""
+        reactor = self._runtime.reactor
+        if self._client is not None and self.sides.served is not None:
+            with suppress(DFSError, DeadlineExceeded):
+                asking = Deferred.fromCoroutine(self._client.monitor.lineage())
+                self.sides.served = await deadline(asking, LAST_LOOK, reactor)
+        with suppress(DeadlineExceeded):  # the home folder may lie on a disk that hangs
+            await deadline(Deferred.fromCoroutine(self.sides.remember(at_once=True)), PATIENCE, reactor)
+
     async def health(self, replication: int | None) -> Health:
         """Raises DFSError."""
         return await (await self._connect()).monitor.health(replication=replication)
@@ -168,18 +186,6 @@ class Steward:
                 member = (await ask(self._runtime, address, GetStatus(), Status, self._machine.login)).node
                 self._hinted[member] = host_of(address)
 
-    def _follow_epoch(self, status: dict[str, Any]) -> bool:
-        """Follow a recovery that was made elsewhere.
-
-        Returns whether the status is of the time before a recovery, and so says nothing."""
-        machine, epoch = self._machine, epoch_of(status["term"])
-        if epoch > machine.notes.epoch:
-            machine.follow_recovery(epoch, _addresses(status))
-        self._epoch = epoch
-        if is_old := epoch < machine.notes.epoch or machine.is_behind:
-            status["leader"] = None
-        return is_old
-
     def _follow_members(self, status: dict[str, Any]) -> None:
         """A member is where the chunk server of its disk has last registered."""
         machine, former = self._machine, self._machine.notes.members
@@ -204,6 +210,9 @@ class Steward:
 
     async def _work(self, client: Client, status: dict[str, Any]) -> View:
         machine = self._machine
+        if (served := self.sides.served) is not None:
+            await witnesses.report(machine, client, served)
+            await self.sides.remember()
         listed, members = await client.operator.nodes(), await client.membership.members()
         nodes = {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
         is_adding = bool(machine.new_disks())
@@ -223,7 +232,8 @@ class Steward:
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
-        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small))
+        kept = witnesses.kept(machine, served)
+        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small, kept))
         is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:
@@ -321,17 +331,17 @@ class Steward:
         is_pair = step is None and [seat.is_voter and machine.is_local(seat.name) for seat in seats] == [True, True]
         self._pair = self._epoch, names if is_pair else frozenset()
         for disk in machine.disks:
-            if self._epoch != machine.notes.epoch:  # a disk with a later history has appeared during this round
+            if self._epoch != machine.notes.epoch:  # the machine has followed another side during this round
                 return True
             if (record := disk.record) is None or record.is_retired:
                 continue
             if record.member in self._servers.dismissed:
-                self._delete_member(disk, record.member)
-            elif record.member in names:
+                self._set_aside(disk, record.member)
+            elif record.member in names and machine.is_of_our_side(record):
                 disk.record = evolve(record, member_epoch=self._epoch)
             elif step == plan.Add(record.name) and (not record.member or record.member_epoch == self._epoch):
                 await self._add_member(client, disk)
-            elif record.member:
+            elif record.member and self.sides.may_drop(disk, record):
                 await self._drop_member(client, disk, record.member)
         if self._epoch == machine.notes.epoch:
             self._metadata.let_go(members)
@@ -362,14 +372,14 @@ class Steward:
                     raise
 
     async def _drop_member(self, client: Client, disk: Disk, name: str) -> None:
-        """Its folder is deleted only after the cluster has confirmed that it is no member."""
+        """Its folder is set aside only after the cluster has confirmed that it is no member."""
         with suppress(NoSuchMember):
             await client.membership.remove(name)
         if self._epoch == self._machine.notes.epoch:
             self._servers.dismissed.add(name)
-            self._delete_member(disk, name)
+            self._set_aside(disk, name)
 
-    def _delete_member(self, disk: Disk, name: str) -> None:
+    def _set_aside(self, disk: Disk, name: str) -> None:
         """It closes its tables first."""
         if self._servers.has_ended(name):
             self._servers.dismissed.discard(name)

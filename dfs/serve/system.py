@@ -18,7 +18,7 @@ from dfs.runtime.address import Address
 from dfs.serve import mounts, network
 from dfs.serve.mounts import FileSystem, Hardware
 
-EPOCHS = "epochs.json"
+SERVED = "served.json"
 
 
 @frozen
@@ -68,10 +68,10 @@ class ISystem(Protocol):
     def mount_roots(self) -> dict[str, str]:
         """The FileSystem's ``root`` that earlier starts have served at each mount point."""
 
-    def served_epoch(self, cluster: str) -> int:
-        """The latest that :meth:`remember_epoch` was told, or 0.  It is kept on none of the disks, and may be lost."""
+    def recall(self, cluster: str) -> str:
+        """What :meth:`remember` was told last, or "".  It is kept on none of the disks."""
 
-    def remember_epoch(self, cluster: str, epoch: int) -> None: ...
+    def remember(self, cluster: str, text: str) -> None: ...
 
     def own_address(self, peers: Iterable[str]) -> str:
         """The address from which this machine reaches these members."""
@@ -132,12 +132,11 @@ class RealSystem:
     def mount_roots(self) -> dict[str, str]:
         return mounts.remembered(mounts.ROOTS)
 
-    def served_epoch(self, cluster: str) -> int:
-        epoch = mounts.remembered(EPOCHS).get(cluster, "")
-        return int(epoch) if epoch.isdecimal() else 0
+    def recall(self, cluster: str) -> str:
+        return mounts.remembered(SERVED).get(cluster, "")
 
-    def remember_epoch(self, cluster: str, epoch: int) -> None:
-        mounts.remember({cluster: str(epoch)}, EPOCHS)
+    def remember(self, cluster: str, text: str) -> None:
+        mounts.remember({cluster: text}, SERVED)
 
     def own_address(self, peers: Iterable[str]) -> str:
         return network.own_address(peers)

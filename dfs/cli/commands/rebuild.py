@@ -118,6 +118,8 @@ def closing(report: Report, dry_run: bool) -> str:
     if dry_run:
         text.append("nothing was changed; next: run the same command without --dry-run")
         return "\n".join(text)
+    if report.forks:
+        text.append("the cluster keeps the state that it serves, and the fork has ended")
     if report.adopted:
         names = ", ".join(report.adopted)
         text.append(f"next: restart these chunk servers, which now belong to the new cluster: {names}")

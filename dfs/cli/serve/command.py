@@ -38,7 +38,7 @@ from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, 
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
-from dfs.serve import network, recover
+from dfs.serve import network, recover_request
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
 from dfs.serve.peers import MIN_SECRET, Peers
@@ -174,6 +174,10 @@ def _flags(parser: Parser) -> None:
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
     add("--read-only", action="store_true", help="serve what these disks hold, even a minority, and change nothing")
     add("--recover", action="store_true", help="most metadata members are lost for good: go on from one, or a backup")
+    add(
+        "--from", dest="base", metavar="FOLDER", type=_folder,
+        help="with --recover or --read-only: the side of a fork, as `dfs status` names it",
+    )  # fmt: skip
     add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
 
@@ -192,6 +196,8 @@ def _read_variables(options: argparse.Namespace) -> list[str]:
 
 
 def _check(options: argparse.Namespace) -> None:
+    if options.base and not (options.recover or options.read_only):
+        raise UsageError("--from needs --recover or --read-only", "")
     if not options.names:
         raise UsageError("name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`")
     for path in options.names:
@@ -322,6 +328,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     paths = tuple(options.names)
     keys, metadata = options.disk_keys, options.metadata or ""
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
+    given = evolve(given, base=os.path.realpath(options.base) if options.base else "")
     if options.read_only:
         doors = doors_of(options, address or network.EVERYWHERE, tell)
         return await read_only.serve(options, given, doors, runtime, tell)
@@ -344,7 +351,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
     if is_there:
         await runtime.threads.run(_check_other_machines, machine, options.recover)
-    if options.recover and (answer := await recover.request(machine, runtime)):
+    if options.recover and (answer := await recover_request.send(machine, runtime)):
         tell(answer)
         return 0
     for note in machine.encryption_notes():

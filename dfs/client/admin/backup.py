@@ -81,7 +81,8 @@ class MetadataBackups:
             await pause(reactor, 1.0)
 
     async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:
-        context, head = self._context, BackupHead(opened.moment.key_number, opened.moment.wall_ms, opened.salt)
+        context, moment = self._context, opened.moment
+        head = BackupHead(moment.key_number, moment.wall_ms, opened.salt, opened.position)
         yield head.encode()
         block, offset, number = bytearray(), 0, 0
         while True:

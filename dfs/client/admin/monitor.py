@@ -24,9 +24,11 @@ from dfs.protocol.messages import (
     Authority,
     Backups,
     Done,
+    Fork,
     GetAuthority,
     GetBackups,
     GetChunkMetrics,
+    GetLineage,
     GetMembers,
     GetMetrics,
     GetNotifications,
@@ -34,6 +36,7 @@ from dfs.protocol.messages import (
     GetSafety,
     GetSpace,
     GetTrends,
+    LineageReport,
     Members,
     MetaMetrics,
     Metrics,
@@ -44,6 +47,7 @@ from dfs.protocol.messages import (
     RecordSpace,
     ReportDisks,
     ReportGateway,
+    ReportWitness,
     Safety,
     SpaceSample,
     SpaceUse,
@@ -175,6 +179,14 @@ class Monitor:
     async def report_disks(self, report: ReportDisks) -> None:
         """For `dfs serve`: tell the leader how the disks of this machine are found, and which folders are not used."""
         await self._context.ask(report, Done)
+
+    async def lineage(self) -> LineageReport:
+        """For `dfs serve` and mirrors: from which states the served one descends."""
+        return await self._context.ask(GetLineage(), LineageReport)
+
+    async def report_witness(self, witness: Fork) -> None:
+        """For `dfs serve`: tell the leader of a state that may have changes which it lacks."""
+        await self._context.ask(ReportWitness(witness), Done)
 
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""

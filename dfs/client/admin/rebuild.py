@@ -31,9 +31,10 @@ from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Advice, BadRequest, FileNotFound
+from dfs.protocol.errors import Advice, BadRequest, FileNotFound, UnknownRequest
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.limits import MAX_RECOVERED
+from dfs.protocol.lineage import Lineage, contains, parting
 from dfs.protocol.messages import (
     BACKUP_PART,
     AdoptCluster,
@@ -41,8 +42,12 @@ from dfs.protocol.messages import (
     CommittedChunk,
     DescribedReplica,
     Done,
+    EndForks,
+    Fork,
     GetChunk,
+    GetLineage,
     HeldReplica,
+    LineageReport,
     ListReplicas,
     Recipe,
     Recovered,
@@ -50,6 +55,7 @@ from dfs.protocol.messages import (
     RecoverRecipe,
     ReplicaPage,
 )
+from dfs.protocol.messages.forks import MAX_FORKS, with_witness
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.redundancy import ShardLabel, chunk_of, data_of, is_shard, position_of
 from dfs.protocol.values import (
@@ -71,13 +77,14 @@ TOGETHER = 16
 
 CALL_TIMEOUT = 30.0
 LAST = b"\xff" * 12
+NO_FORKS = EndForks(())
 
 
 @frozen
 class Settings:
     """
     The options of a rebuild.  ``patience`` in seconds for each question; ``allow_missing``: go on without servers that
-    do not answer.
+    do not answer; ``may_find_none``: even if none does.
     """
 
     key: bytes
@@ -86,6 +93,7 @@ class Settings:
     dry_run: bool
     allow_missing: bool
     patience: float
+    may_find_none: bool = False
 
 
 @define
@@ -100,6 +108,7 @@ class Report:
     chunks: int = 0
     contradictions: int = 0
     unreadable: int = 0
+    forks: int = 0
 
     @property
     def exit_code(self) -> int:
@@ -119,6 +128,7 @@ class Server:
         self.address = address
         self.name = address
         self.founding = b""
+        self.position: Lineage | None = None
         self._connection: IConnection | None = None
 
     async def ask(self, request: object) -> object:
@@ -143,7 +153,7 @@ class Server:
         page = await self.ask(ListReplicas(after, PAGE))
         if not isinstance(page, ReplicaPage) or page.upto <= after:
             raise BadRequest(f"{self.address} does not list its replicas: is it a chunk server?")
-        self.name, self.founding = page.node, page.founding
+        self.name, self.founding, self.position = page.node, page.founding, page.position
         return page
 
     def close(self) -> None:
@@ -219,35 +229,70 @@ class Rebuild:
         self.copies: dict[int, int] = {}
         self.report = Report()
 
-    async def run(self, known_below: int = 0, unknown: Container[int] = ()) -> Report:
+    async def run(
+        self, known_below: int | None = None, unknown: Container[int] = (), ending: EndForks = NO_FORKS
+    ) -> Report:
         """
         Run the rebuild and return its Report.  Raises DFSError, before any change, if the cluster is not fit for it.
 
-        :param known_below: the metadata came from a backup that knew all about the files with lower ids.
+        In a cluster with an open fork, it adds the files of the other side and ends the fork.
+
+        :param known_below: the metadata was restored from a state that knew all about the files with lower ids.
         :param unknown: the exceptions among those.
+        :param ending: the sides that the restore has gone on without.
         """
-        self._knew = lambda file_id: file_id < known_below and file_id not in unknown
         founding = b"" if self._settings.dry_run else await self._new_founding()
         metadata = LeaderCaller(self._runtime, self._identity, self._settings.meta)
         try:
             await self._reach_servers(founding)
+            forks, merge_from = await self._forks(metadata, ending, known_below)
+            self._knew = lambda file_id: file_id < (merge_from or known_below or 0) and file_id not in unknown
             if known_below:  # so that the leader heals nothing before all have told what they hold
                 await self._tell(metadata, BeginRebuild(FileId(1), Generation(1)))
             names = Names()
             composed = await self._survey(names)
             if not self._settings.dry_run and self.highest[0]:
-                await self._tell(metadata, BeginRebuild(*self.highest))
+                await self._tell(metadata, BeginRebuild(*self.highest, merge_from))
             await self._recover_all(metadata, names)
             for first in range(0, len(composed), TOGETHER):
                 some = composed[first : first + TOGETHER]
                 await gather(self._runtime.reactor, (self._recover_list(metadata, names, each) for each in some))
             if not self._settings.dry_run:
+                has_added = known_below is not None and self.report.verdicts[Verdict.RECOVERED]  # which is a change
+                if forks or has_added or ending.overruled is not None:
+                    await self._tell(metadata, evolve(ending, forks=forks))
+                self.report.forks = len(forks)
                 await self._adopt_all(founding)
         except Exception:
             await self._close(metadata)
             raise
         await self._close(metadata)  # not in a finally: one that is dropped with its program awaits nothing
         return self.report
+
+    async def _forks(
+        self, metadata: LeaderCaller, ending: EndForks, known_below: int | None
+    ) -> tuple[tuple[Fork, ...], int]:
+        """The forks whose files this adds, and the id from which on it merges them, or 0.
+
+        A restore leaves a fork open that has a member.  It adds newer files anyway, so it merges only if its base has
+        left a side behind."""
+        try:
+            served = None if self._settings.dry_run else await self._tell(metadata, GetLineage())
+        except UnknownRequest:  # servers of 0.4.0
+            served = None
+        if not isinstance(served, LineageReport):
+            return (), 0
+        lineage = served.lineage
+        given_up = [fork for fork in ending.forks if not contains(lineage, fork.lineage)]
+        forks = [*given_up, *(fork for fork in served.open_forks if known_below is None or not fork.has_member)]
+        for server in self._servers:  # it may not have registered yet
+            witness = Fork(server.position or Lineage(), server.name)
+            is_new = with_witness(served.forks, lineage, witness) != served.forks
+            if is_new and not any(evolve(fork, is_given_up=True).settles(witness) for fork in forks):
+                forks.append(witness)
+        merged = forks if known_below is None else given_up
+        first_id = min((parting(lineage, fork.lineage).first_id for fork in merged), default=0)
+        return tuple(forks[:MAX_FORKS]), first_id if known_below is None or first_id < known_below else 0
 
     async def _close(self, metadata: LeaderCaller) -> None:
         await self.close()
@@ -275,7 +320,7 @@ class Rebuild:
     @property
     def founding(self) -> bytes:
         """The founding id that the chunk servers report, or b"" if none has registered yet."""
-        return max(server.founding for server in self._servers)
+        return max((server.founding for server in self._servers), default=b"")
 
     async def answers(self, name: str, address: str) -> bool:
         """Whether a further chunk server of the same cluster is there."""
@@ -283,14 +328,10 @@ class Rebuild:
         with suppress(DFSError):
             await server.page(bytes(12))
         server.close()
-        return (server.name, server.founding) == (name, self.founding)
+        return server.name == name and server.founding == (self.founding or server.founding)
 
-    async def read(self, backup: Candidate) -> AsyncIterator[bytes]:
-        """The chunks of a whole backup.  Raises BadBackup."""
-        for chunk in backup.chunks:
-            yield await self._read_chunk(backup.file_id, chunk)
-
-    async def _read_chunk(self, file_id: FileId, chunk: CommittedChunk) -> bytes:
+    async def read_chunk(self, file_id: FileId, chunk: CommittedChunk) -> bytes:
+        """Of a backup.  Raises BadBackup."""
         shards: dict[int, dict[int, bytes]] = {}  # by the number of data shards, and by position
         for server, held in self._backups.get((file_id, chunk.index), ()):
             if held.generation != chunk.generation or not (is_shard(held.index) or held.sha256 == chunk.sha256):
@@ -357,7 +398,7 @@ class Rebuild:
                 continue
             self._servers.append(server)
         self.report.servers = [server.name for server in self._servers]
-        if not self._servers:
+        if not self._servers and not self._settings.may_find_none:
             raise Unavailable("no chunk server answers", "name them with --chunk-servers")
         former = {server.founding for server in self._servers} - {b"", founding}
         if len(former) > 1:

@@ -25,7 +25,7 @@ from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import is_metadata_disk
+from dfs.runtime.local_cluster import METADATA, is_metadata_disk
 from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5
@@ -249,8 +249,7 @@ def regain_majority(layout: Layout) -> list[Advice]:
     if layout.starter is not Starter.SERVE:
         return [start_members(missing, layout)]
     todo = [_bring_back(missing, layout)]
-    paths = {disk.name: disk.path for disk in layout.disks}
-    paths |= {member.disk: member.path for member in voters if is_metadata_disk(member.disk)}
+    paths = _paths(layout)
     if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
         host = left[0].host
         text = f"Only if what is missing is lost for good, run this on {layout.machine_name(host)}."
@@ -259,15 +258,56 @@ def regain_majority(layout: Layout) -> list[Advice]:
         words = [paths[name] for name in here if not is_metadata_disk(name)]
         words = words or [disk.path for disk in layout.machines.get(host, ()) if disk.path]
         words += [word for name in here if is_metadata_disk(name) for word in ("--metadata", paths[name])]
-        servers: list[Disk | Member] = [*layout.disks, *layout.members]
-        if any(each.is_encrypted and each.host == host for each in servers):
-            words += ["--disk-key-file", "KEY_FILE"]
-            reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
         look = f"To read the files meanwhile, run this on {layout.machine_name(host)}."
         how = "It changes nothing. Name the machine's other disks too, and a free port with --gateway."
-        todo.append(Advice(look, how, (("dfs", "serve", "--read-only", *words),)))
-        todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *words),)))
+        todo.append(_serve_again(look, how, host, layout, "--read-only", *words))
+        todo.append(_serve_again(text, reason, host, layout, "--recover", *words))
     return todo
+
+
+def _paths(layout: Layout) -> dict[str, str]:
+    """Of the disks, by name."""
+    paths = {disk.name: disk.path for disk in layout.disks}
+    return paths | {member.disk: member.path for member in layout.members if is_metadata_disk(member.disk)}
+
+
+def _serve_again(text: str, reason: str, host: str, layout: Layout, *words: str) -> Advice:
+    servers: list[Disk | Member] = [*layout.disks, *layout.members]
+    if any(each.is_encrypted and each.host == host for each in servers):
+        words += ("--disk-key-file", "KEY_FILE")
+        reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
+    return Advice(text, reason, (("dfs", "serve", *words),))
+
+
+def choose_side(witness: str, layout: Layout) -> list[Advice]:
+    """:param witness: the subject of a fork.  Only a member's folder has a path."""
+    holds = "Until you choose, the trash, expiry rules and deletes free no space."
+    merges = "The files that only the other side has are added."
+    paths = _paths(layout)
+    served = next((each for each in layout.members if each.is_up and each.is_voter and paths.get(each.disk)), None)
+    if layout.starter is not Starter.SERVE:
+        return [Advice("Keep the state that is served.", joined(merges, holds), (("dfs", "rebuild"),))]
+    if served is None:  # the machines have not told their paths yet
+        return [Advice("Choose a side with `dfs serve --recover --from FOLDER`.", holds)]
+
+    def step(text: str, reason: str, flag: str, host: str, folder: str) -> Advice:
+        where = f" Run this on {layout.machine_name(host)}." if len(layout.machines) > 1 else ""
+        words = [disk.path for disk in layout.machines.get(host, ()) if disk.path]
+        ssds = [each.path for each in layout.members if each.host == host and is_metadata_disk(each.disk) and each.path]
+        words += [word for path in ssds[:1] for word in ("--metadata", path)]
+        return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *words)
+
+    own = f"{paths[served.disk]}/{METADATA}"
+    keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
+    host, is_folder, path = witness.partition(":/")
+    if not is_folder:
+        return [Advice("If a disk with the later metadata is away, mount it before you choose."), keep]
+    look = "It changes nothing. Add --gateway with a free port."
+    return [
+        keep,
+        step("Or go on from the other side.", "You can choose again later.", "--recover", host, f"/{path}"),
+        step("To see first what the other side has, serve it beside this one.", look, "--read-only", host, f"/{path}"),
+    ]
 
 
 def _bring_back(missing: Sequence[Member], layout: Layout) -> Advice:
@@ -336,6 +376,8 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
 def for_alarm(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
     """Empty if the alarm's own sentence says all that is known."""
     is_served = layout.starter is Starter.SERVE
+    if kind is ProblemKind.FORKED:
+        return choose_side(subject, layout)
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),
@@ -346,7 +388,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
         mount += "." if is_served else ", and start its server again."
         return [Advice(mount), Advice("If it is lost, forget it.", commands=(("dfs", "node", "remove", subject),))]
     if kind is ProblemKind.UNKNOWN_REPLICAS and is_served:
-        text = "If this disk was missing when `--recover` restored the backup, `dfs rebuild --dir DISK` adds its files."
+        text = "If this disk was missing during a `--recover`, `dfs rebuild --dir DISK` adds its files."
         return [
             Advice(text, "In other cases no command brings them back. To free the space, retire and erase the disk.")
         ]

@@ -301,10 +301,16 @@ class _Finder:
         layout = self._layout
         disks = {disk.name: disk for disk in layout.disks if disk.state is not NodeState.DEAD}
         disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
+        is_forked = any(kind is Kind.FORKED for kind, _ in self._alarms)
         for (kind, subject), sentence in self._alarms.items():
+            if is_forked and kind is Kind.UNKNOWN_REPLICAS:  # they are of the other side
+                continue
             disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER) else None
             where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
             todo = tuple(advice.for_alarm(kind, subject, layout))
+            if kind is Kind.FORKED:  # a headline, and what each side has
+                sentence, _, sides = sentence.partition(": ")
+                where = joined(sides and f"{sides}.", where)
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
 
 

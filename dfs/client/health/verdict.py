@@ -17,7 +17,7 @@ from dfs.runtime.units import format_size
 
 NEWS = (
     Kind.NO_LEADER, Kind.TOO_OLD, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING,
-    Kind.READ_ONLY,
+    Kind.READ_ONLY, Kind.FORKED,
 )  # fmt: skip
 """The problems that matter more to an owner than what the files survive."""
 

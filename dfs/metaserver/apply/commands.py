@@ -109,10 +109,11 @@ class ReplaceChunk:
 
 @frozen
 class CommitFile(messages.CommitFile):
-    """The CommitFile request, with the wall time of its arrival."""
+    """The CommitFile request, with the wall time of its arrival.  That of a backup of the metadata is no change."""
 
     wall_ms: U64
-    properties: Annotated[Properties | None, Since(4)] = None  # declared again, so that it stays the last argument
+    properties: Annotated[Properties | None, Since(4)] = None  # declared again, so that it follows wall_ms
+    is_backup: Annotated[bool, Since(7)] = False
 
 
 @frozen
@@ -316,11 +317,23 @@ class SkipIds:
     """Entries may have been lost: skip the file ids and generations that they could have issued.
 
     :ivar further: so many more file ids are skipped.  Chance decides it, so that two survivors issue different ones.
-    :ivar epoch: of the new history.  Unless it is 0, readers of feeds and mirrors learn that changes may be lost.
+    :ivar seconds: of the wall clock, since 2020.  Unless it is 0, readers of feeds and mirrors learn that changes may
+        be lost.
     """
 
     further: Annotated[U64, Since(6)] = 0
-    epoch: Annotated[U64, Since(6)] = 0
+    seconds: Annotated[U64, Since(6)] = 0
+
+
+@frozen
+class BeginRun:
+    """See dfs.protocol.lineage.Run.  Chance decides its ``id``, and how many file ids are ``skipped``."""
+
+    id: U64
+    time_ms: U64
+    wall_ms: U64
+    first_id: U64
+    skipped: U32
 
 
 @frozen

@@ -15,7 +15,7 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import methodcaller
 
 from twisted.logger import Logger
@@ -29,19 +29,21 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.kv.state_hash import updated
 from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
+from dfs.metaserver.apply.cluster.lineage import lineage_of
 from dfs.metaserver.apply.files.names import check_fence
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
-from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command
+from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command, is_change
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import ACCOUNT_TABLES, read_accounts
 from dfs.metaserver.tables.backups import Changes
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.raft_snapshot import Sink, Source
 from dfs.metaserver.tables.recent import Recent
-from dfs.metaserver.tables.records import Head
+from dfs.metaserver.tables.records import Head, LineageRecord
 from dfs.metaserver.tables.scrub import Scrub
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
 from dfs.protocol.errors import Advice, BadRequest, Busy, DFSError
+from dfs.protocol.lineage import Lineage, Run
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateMachine, SnapshotMark
 
@@ -63,10 +65,12 @@ class MetadataMachine:
 
     :param folder: provides the store in use and the place for its replacement.
     :param cluster_id: 16 bytes.  Raises WrongCluster where the tables belong to another cluster.
+    :ivar synced: is told the lineage before the log may lose its entries, and at the end.
     :ivar damage: what the reading of a snapshot has found.  Raft only gives up the transfer, so the server looks here.
     """
 
     def __init__(self, folder: IStoreFolder, cluster_id: bytes, max_sessions: int = MAX_SESSIONS) -> None:
+        self.synced: Callable[[Lineage], None] = lambda lineage: None
         self._folder = folder
         self._cluster_id = cluster_id
         self._max_sessions = max_sessions
@@ -88,9 +92,26 @@ class MetadataMachine:
             raise WrongCluster(f"the tables belong to cluster {head.cluster_id.hex()}, not {self._cluster_id.hex()}")
         self._store = store
         self.recent = Recent()
+        self._read_lineage()  # before the head is replaced; see `lineage`
         self._head = head
         self.changes = Changes(head.index)
         self.accounts = read_accounts(store)
+
+    def _read_lineage(self) -> None:
+        self.lineage_record = schema.LINEAGE.get(self._store) or LineageRecord()
+        self.open_forks = tuple(fork for fork in self.lineage_record.forks if not fork.is_given_up)
+
+    @property
+    def lineage(self) -> Lineage:
+        """As of the last apply.  Any thread may read this: the runs are never older than the head."""
+        return lineage_of(self._head, self.lineage_record.runs)
+
+    def last_run(self) -> Run | None:
+        """None while the lineage has no runs."""
+        runs = self.lineage_record.runs
+        if runs and runs[-1].index > self._head.index:
+            runs = self.lineage.runs
+        return runs[-1] if runs else None
 
     @property
     def store(self) -> IKeyValueStore:
@@ -165,6 +186,8 @@ class MetadataMachine:
         state.head.hash = updated(state.head.hash, overlay.originals, batch.changes)
         batch.put(schema.HEAD.letter, schema.HEAD.codec.encode(state.head))
         self._store.apply(batch)
+        if schema.LINEAGE.letter in batch.changes:
+            self._read_lineage()
         self._head = state.head
         self.scrub.follow(overlay.originals, batch.changes)
         self.recent.note(batch.changes)
@@ -188,6 +211,8 @@ class MetadataMachine:
         head = state.head
         step_ms = MAX_IDLE_MS if time_ms - head.time_ms > MAX_STEP_MS and state.has_level(IDLE_LEVEL) else MAX_STEP_MS
         head.time_ms = max(head.time_ms, min(time_ms, head.time_ms + step_ms))
+        if head.changes and is_change(command):
+            head.changes, head.changed_ms = head.changes + 1, time_ms
         state.begin(entry.index)
         operation = getattr(command, "operation", None)
         try:
@@ -226,6 +251,7 @@ class MetadataMachine:
     def sync(self) -> int:
         index = self._head.index
         self._store.sync()
+        self.synced(self.lineage)
         self._durable = index
         self.scrub.save(self.state_hash())
         return index
@@ -316,6 +342,7 @@ class MetadataMachine:
         """The folder has switched to ``store``."""
         self._close_backup()
         self._adopt(store)
+        self.synced(self.lineage)
         self.checkpoints.forget()
         self.scrub.begin_again()
         self._durable = self._head.index
@@ -331,4 +358,5 @@ class MetadataMachine:
         if self._sink is not None:
             self._sink.abort()
         self.scrub.save(self.state_hash())
+        self.synced(self.lineage)
         self._folder.close()

@@ -30,6 +30,7 @@ from dfs.metaserver.apply.cluster import (
     clock,
     events,
     founding,
+    lineage,
     named_policies,
     nodes,
     notify,
@@ -67,13 +68,16 @@ from dfs.protocol.values import MAX_REPLICATION
 class Row(NamedTuple):
     """
     A row of the command table.  ``level`` is the feature level that added the command.  ``rule`` applies it, and
-    returns its answer.
+    returns its answer.  It ``is_change`` if a client asks for it, and would miss its effect.
     """
 
     command: type[Any]
     level: int
     rule: Callable[[Transaction, Any], object]
+    is_change: bool = False
 
+
+CHANGE = True
 
 #: Codes are never reused.
 COMMANDS: dict[int, Row] = {
@@ -84,9 +88,9 @@ COMMANDS: dict[int, Row] = {
     5: Row(m.CommitChunks, 2, chunks.commit),
     6: Row(m.AddReplicas, 2, chunks.add),
     7: Row(c.RemoveReplicas, 2, chunks.remove),
-    8: Row(c.CommitFile, 2, commit.commit),
+    8: Row(c.CommitFile, 2, commit.commit, CHANGE),
     9: Row(m.AbortUpload, 2, uploads.abort),
-    10: Row(m.DeleteFile, 2, trash.delete),
+    10: Row(m.DeleteFile, 2, trash.delete, CHANGE),
     11: Row(c.ExpireUpload, 2, uploads.expire),
     12: Row(c.RegisterNode, 2, nodes.register),
     13: Row(c.NodeDied, 2, nodes.died),
@@ -96,7 +100,7 @@ COMMANDS: dict[int, Row] = {
     17: Row(c.CollectGarbage, 2, garbage.collect),
     18: Row(c.RaiseIncarnation, 2, nodes.raise_incarnation),
     19: Row(c.BeginHistory, 2, founding.begin),
-    20: Row(m.RenameFile, 2, rename.rename_file),
+    20: Row(m.RenameFile, 2, rename.rename_file, CHANGE),
     30: Row(c.DrainNode, 2, nodes.drain),
     31: Row(c.UndrainNode, 2, nodes.undrain),
     32: Row(c.NodeDrained, 2, nodes.drained),
@@ -110,64 +114,64 @@ COMMANDS: dict[int, Row] = {
     40: Row(c.NoteEvent, 2, events.note_event),
     41: Row(c.SetBalancing, 2, nodes.set_balancing),
     50: Row(c.CreateUploads, 2, batches.create),
-    51: Row(c.CommitFiles, 2, batches.commit),
-    52: Row(c.FinishUploads, 2, batches.finish),
-    53: Row(m.DeleteFiles, 2, batches.delete),
+    51: Row(c.CommitFiles, 2, batches.commit, CHANGE),
+    52: Row(c.FinishUploads, 2, batches.finish, CHANGE),
+    53: Row(m.DeleteFiles, 2, batches.delete, CHANGE),
     60: Row(m.BeginRebuild, 2, rebuild.begin),
     61: Row(m.RecoverFile, 2, rebuild.recover),
     70: Row(c.SetTrashTime, 3, trash.set_time),
     71: Row(c.PurgeTrash, 3, trash.purge),
-    72: Row(m.RestoreFile, 3, trash.restore),
-    73: Row(m.SetProperties, 3, files.set_properties),
-    74: Row(c.ComposeFile, 3, files.compose),
+    72: Row(m.RestoreFile, 3, trash.restore, CHANGE),
+    73: Row(m.SetProperties, 3, files.set_properties, CHANGE),
+    74: Row(c.ComposeFile, 3, files.compose, CHANGE),
     75: Row(c.EndExtents, 3, extents.end),
-    80: Row(m.RemoveFolder, 4, folders.remove),
-    81: Row(m.RenameFolder, 4, rename.rename_folder),
+    80: Row(m.RemoveFolder, 4, folders.remove, CHANGE),
+    81: Row(m.RenameFolder, 4, rename.rename_folder, CHANGE),
     82: Row(c.ContinueRename, 4, rename.continue_rename),
     83: Row(c.CountNames, 4, quota.count_names),
-    84: Row(m.SetQuota, 4, settings.set_quota),
-    85: Row(c.SetExpiry, 4, expiry.set_expiry),
+    84: Row(m.SetQuota, 4, settings.set_quota, CHANGE),
+    85: Row(c.SetExpiry, 4, expiry.set_expiry, CHANGE),
     86: Row(c.ExpireFiles, 4, expiry.expire),
     90: Row(c.BeginMultipart, 4, multipart.begin),
-    91: Row(c.CopyPart, 4, multipart.copy_part),
-    92: Row(c.CompleteMultipart, 4, multipart.complete),
+    91: Row(c.CopyPart, 4, multipart.copy_part, CHANGE),
+    92: Row(c.CompleteMultipart, 4, multipart.complete, CHANGE),
     93: Row(m.AbortMultipart, 4, multipart.abort),
     94: Row(c.EndMultipart, 4, multipart.end),
     95: Row(m.RecoverRecipe, 4, rebuild.recover_recipe),
-    105: Row(c.AddKey, 4, users.add_key),
+    105: Row(c.AddKey, 4, users.add_key, CHANGE),
     106: Row(c.ReplaceKey, 4, users.replace_key),
-    107: Row(m.ChangeUser, 4, users.change),
-    108: Row(m.RevokeKeys, 4, users.revoke),
-    109: Row(m.Protect, 4, users.protect),
+    107: Row(m.ChangeUser, 4, users.change, CHANGE),
+    108: Row(m.RevokeKeys, 4, users.revoke, CHANGE),
+    109: Row(m.Protect, 4, users.protect, CHANGE),
     110: Row(c.SkipIds, 5, rebuild.skip_ids),
-    119: Row(m.RequireEncryption, 5, users.require_encryption),
+    119: Row(m.RequireEncryption, 5, users.require_encryption, CHANGE),
     120: Row(c.ReserveRange, 4, ranges.reserve),
     121: Row(c.CloseRange, 4, ranges.close),
-    122: Row(c.CreateFiles, 4, batches.create_files),
+    122: Row(c.CreateFiles, 4, batches.create_files, CHANGE),
     123: Row(m.AbortReserved, 4, ranges.abort),
-    124: Row(c.CreateCodedFiles, 6, batches.create_coded_files),
+    124: Row(c.CreateCodedFiles, 6, batches.create_coded_files, CHANGE),
     125: Row(c.AbandonReserved, 6, batches.abandon),
     130: Row(c.SetClock, 5, clock.set_clock),
-    131: Row(m.SetFolderProperties, 5, settings.set_properties),
-    132: Row(m.SetHistory, 5, snapshots.set_history),
-    133: Row(m.DropHistory, 5, snapshots.drop_history),
-    134: Row(m.CreateSnapshot, 5, snapshots.create),
-    135: Row(m.DropSnapshot, 5, snapshots.drop),
-    136: Row(m.LockSnapshot, 5, snapshots.lock),
+    131: Row(m.SetFolderProperties, 5, settings.set_properties, CHANGE),
+    132: Row(m.SetHistory, 5, snapshots.set_history, CHANGE),
+    133: Row(m.DropHistory, 5, snapshots.drop_history, CHANGE),
+    134: Row(m.CreateSnapshot, 5, snapshots.create, CHANGE),
+    135: Row(m.DropSnapshot, 5, snapshots.drop, CHANGE),
+    136: Row(m.LockSnapshot, 5, snapshots.lock, CHANGE),
     137: Row(c.TendHistory, 5, snapshots.tend),
-    138: Row(m.PurgeFile, 5, trash.purge_file),
-    139: Row(m.SetVersioning, 5, folders.set_versioning),
-    140: Row(m.MarkDeleted, 5, trash.mark_deleted),
-    141: Row(m.EraseVersion, 5, trash.erase_version),
+    138: Row(m.PurgeFile, 5, trash.purge_file, CHANGE),
+    139: Row(m.SetVersioning, 5, folders.set_versioning, CHANGE),
+    140: Row(m.MarkDeleted, 5, trash.mark_deleted, CHANGE),
+    141: Row(m.EraseVersion, 5, trash.erase_version, CHANGE),
     142: Row(c.ExpireVersions, 5, expiry.expire_versions),
-    143: Row(m.SetLocking, 5, folders.set_locking),
-    144: Row(m.SetLock, 5, locks.set_lock),
-    145: Row(m.AddMirror, 5, mirrors.add),
-    146: Row(m.RemoveMirror, 5, mirrors.remove),
-    147: Row(m.ConfirmDeletes, 5, mirrors.confirm),
+    143: Row(m.SetLocking, 5, folders.set_locking, CHANGE),
+    144: Row(m.SetLock, 5, locks.set_lock, CHANGE),
+    145: Row(m.AddMirror, 5, mirrors.add, CHANGE),
+    146: Row(m.RemoveMirror, 5, mirrors.remove, CHANGE),
+    147: Row(m.ConfirmDeletes, 5, mirrors.confirm, CHANGE),
     148: Row(m.MoveMirror, 5, mirrors.move),
-    149: Row(m.RestoreSettings, 5, settings.restore),
-    160: Row(m.SetPolicy, 5, shards.set_policy),
+    149: Row(m.RestoreSettings, 5, settings.restore, CHANGE),
+    160: Row(m.SetPolicy, 5, shards.set_policy, CHANGE),
     161: Row(c.SetCopies, 5, shards.set_copies),
     162: Row(c.BeginPieces, 5, shards.begin),
     163: Row(c.SwitchScheme, 5, shards.switch),
@@ -179,21 +183,24 @@ COMMANDS: dict[int, Row] = {
     174: Row(c.UnmarkFiles, 6, walks.unmark_files),
     175: Row(c.ScheduleNames, 6, due.schedule_names),
     176: Row(c.PostponeNames, 6, due.postpone),
-    180: Row(m.SetPublic, 5, users.set_public),
-    181: Row(m.ChangeTerms, 6, users.change_terms),
-    182: Row(m.ChangeKey, 6, users.change_key),
-    183: Row(m.SetNamedPolicy, 6, named_policies.set_policy),
-    184: Row(c.SetProvider, 6, providers.set_provider),
-    185: Row(m.RemoveProvider, 6, providers.remove_provider),
-    200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
+    180: Row(m.SetPublic, 5, users.set_public, CHANGE),
+    181: Row(m.ChangeTerms, 6, users.change_terms, CHANGE),
+    182: Row(m.ChangeKey, 6, users.change_key, CHANGE),
+    183: Row(m.SetNamedPolicy, 6, named_policies.set_policy, CHANGE),
+    184: Row(c.SetProvider, 6, providers.set_provider, CHANGE),
+    185: Row(m.RemoveProvider, 6, providers.remove_provider, CHANGE),
+    200: Row(m.ChangeNotifyTarget, 5, notify.change_target, CHANGE),
     201: Row(m.RecordSpace, 5, space.record_space),
     205: Row(c.CopyFiles, 6, names.copy_files),
     210: Row(c.LabelDisks, 6, nodes.label),
-    211: Row(m.EraseOlderVersion, 6, trash.erase_older_version),
+    211: Row(m.EraseOlderVersion, 6, trash.erase_older_version, CHANGE),
     215: Row(c.LowerQuorum, 6, uploads.lower_quorum),
     216: Row(c.BeginCopies, 6, chunks.begin_copies),
     225: Row(m.FinishRound, 6, snapshots.finish_round),
     230: Row(m.KeepBackup, 6, backups.keep),
+    231: Row(c.BeginRun, 7, lineage.begin_run),
+    232: Row(m.ReportWitness, 7, lineage.note_witness),
+    233: Row(m.EndForks, 7, lineage.end_forks, CHANGE),
 }
 
 FORMS: Forms = {
@@ -207,9 +214,10 @@ FORMS: Forms = {
 
 CODECS: dict[int, Codec[Any]] = {code: Codec(row.command, 1, FORMS) for code, row in COMMANDS.items()}
 _CODE_OF = {row.command: code for code, row in COMMANDS.items()}
+_CHANGES = frozenset(row.command for row in COMMANDS.values() if row.is_change)
 RULES = {row.command: row.rule for row in COMMANDS.values()}
 
-NEVER_REFUSED = (c.SetClock, c.RegisterNode, c.NodeReturned, c.LabelDisks, c.PinMember)
+NEVER_REFUSED = (c.SetClock, c.RegisterNode, c.NodeReturned, c.LabelDisks, c.PinMember, c.BeginRun, m.ReportWitness)
 """What a start may need before files can be read, and what moves a member to a disk with room."""
 
 SLIGHT = frozenset(_CODE_OF[command] for command in (*NEVER_REFUSED, c.AdvanceTime, c.NodeDied))
@@ -218,6 +226,13 @@ SLIGHT = frozenset(_CODE_OF[command] for command in (*NEVER_REFUSED, c.AdvanceTi
 
 class NotUnderstood(Exception):
     """A newer leader wrote this entry.  To skip it would be to diverge: the node stops and is upgraded (S39)."""
+
+
+def is_change(command: c.Command) -> bool:
+    """See dfs.protocol.lineage.  The command alone decides it, so that changes can be counted in a log."""
+    if isinstance(command, m.SetPolicy):  # `dfs serve` chooses the automatic one
+        return command.policy is None or not command.policy.automatic
+    return type(command) in _CHANGES and not (isinstance(command, c.CommitFile) and command.is_backup)
 
 
 def level_needed(command: c.Command, known: int) -> int:

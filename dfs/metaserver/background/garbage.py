@@ -38,7 +38,7 @@ async def round(leader: Leader) -> bool:
     for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
     untold = {leader.state(number) for number in set(numbers) - reachable} & {NodeState.ALIVE, NodeState.SUSPECT}
-    if collector.has_missed() or (NodeState.ALIVE in untold and not leader.inventories.is_behind):
+    if collector.has_missed() or NodeState.ALIVE in untold:
         await _expect_space(leader)
     collector.keep_records(bool(untold))  # an inventory may show a copy that was made just before a crash
     if not collector.busy() or not leader.active or untold:

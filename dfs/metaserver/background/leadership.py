@@ -23,6 +23,7 @@ from dfs.metaserver.background import (
     expiry,
     failure_detector,
     folders,
+    forks,
     garbage,
     housekeeping,
     mirrors,
@@ -54,6 +55,7 @@ Round = Callable[[Leader], Coroutine[Any, Any, bool]]
 
 #: The periodic jobs by name: seconds between rounds, and the round, which says whether more is waiting.
 JOBS: dict[str, tuple[float, Round]] = {
+    "forks": (1.0, forks.round),
     "table changes": (0.2, table_changes.round),
     "failure detector": (failure_detector.INTERVAL, failure_detector.round),
     "repair": (0.2, repair.round),
@@ -87,6 +89,16 @@ JOBS: dict[str, tuple[float, Round]] = {
     "disk space": (disk_space.INTERVAL, housekeeping.watch_disk_space),
 }
 
+ERASING = frozenset((
+    "garbage", "trims", "sweep", "expired uploads", "multipart uploads", "reserved ids", "deleted files",
+    "expired files", "history", "room",
+))  # fmt: skip
+"""The jobs that rest while a fork is open, because the other side may need what they would erase."""
+
+
+async def _unless_forked(round: Round, leader: Leader) -> bool:
+    return not leader.is_forked and await round(leader)
+
 
 class Leadership:
     """
@@ -98,14 +110,14 @@ class Leadership:
     def __init__(self, services: Services, term: int) -> None:
         self.leader = Leader(services, term)
         self.leader.periodic = {
-            name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
+            name: Periodic(services.runtime.reactor, name, interval, partial(run, self.leader))
             for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
+            for run in [partial(_unless_forked, round) if name in ERASING else round]
         }
         self._loading: Deferred[None] | None = None
 
     def start(self) -> None:
         """Load, then serve and do the periodic jobs."""
-        self.leader.services.alarms.clear(ProblemKind.METADATA_OUTDATED)  # it is raised again if it still holds
         self._loading = Deferred.fromCoroutine(self._load_until_done()).addErrback(self._not_loaded)
 
     def stop(self) -> None:
@@ -113,7 +125,8 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        for kind in (*warnings.FINDERS, ProblemKind.MIRROR, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY):
+        kinds = ProblemKind.MIRROR, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
+        for kind in (*warnings.FINDERS, *kinds):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()
@@ -143,7 +156,10 @@ class Leadership:
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
         await leader.feature_level.pin_floor()
+        if len(services.members) == 1:  # otherwise a job asks, because a member may be slow to answer
+            await leader.feature_level.ask()
         await clock.set_clock(leader)
+        await forks.begin_run(leader)
         await table_changes.load(leader)
         if leader.active:
             leader.loaded = True

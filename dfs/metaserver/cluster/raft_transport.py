@@ -22,6 +22,7 @@ from functools import partial
 from zope.interface import implementer
 
 from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.cluster.members import Members
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DFSError, Disconnected, Forbidden
@@ -72,11 +73,15 @@ class RaftTransport:
         self._identity: Identity | None = None
         self._service: IService | None = None
         self._raft: RaftNode | None = None
+        self._descent: Descent | None = None
         self._cluster_time: Callable[[], int] = lambda: 0
 
-    def start(self, raft: RaftNode, identity: Identity, service: IService, cluster_time: Callable[[], int]) -> None:
+    def start(
+        self, raft: RaftNode, descent: Descent, identity: Identity, service: IService, cluster_time: Callable[[], int]
+    ) -> None:
         """Begin to dial; ``service`` hears what comes over the connections that we dialed."""
         self._raft, self._identity, self._service, self._cluster_time = raft, identity, service, cluster_time
+        self._descent = descent
         self._dial()
 
     def introduce(self, identity: Identity) -> None:
@@ -103,7 +108,7 @@ class RaftTransport:
         connection = link.connection if link is not None else None
         if connection is None:
             connection = self._guests.get(member)
-        if connection is not None:
+        if connection is not None and self._descent is not None and self._descent.announce(connection):
             connection.send(payload)
 
     def members_changed(self, members: Mapping[str, str]) -> None:
@@ -132,7 +137,7 @@ class RaftTransport:
         self._check_folder(peer.name, peer.incarnation)
         if peer.name in self._guests or len(self._guests) < MAX_GUESTS:
             self._guests[peer.name] = connection
-        if self._raft is not None:
+        if self._raft is not None and self._descent is not None and self._descent.admits(connection, payload):
             self._raft.receive(peer.name, payload)
 
     def disconnected(self, connection: IConnection) -> None:

@@ -3,7 +3,7 @@
 An inventory "as of n" proves absence only of what was recorded under a number at or below n.  What is held and
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
 deleted; what metadata does not know at all, and what another history stored under a file id of this one, is counted and
-left alone.  What this history has not issued yet proves that metadata was put back to an older state.
+left alone.
 Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.  A shard without a
 record is added if it fits a committed chunk, because the log entries of its conversion may have been lost.
 """
@@ -18,7 +18,6 @@ from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.apply.files.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, sum_of_hashes
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
@@ -26,28 +25,29 @@ from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
-NEAR_IDS = 1 << 26  # an older state lacks fewer files than this, and a recovery skips far more ids
 _NUMBER = slice(1, 9)  # in the bytes of a ReplicaRecord; decoding each record would double the cost of an inventory
 
 
 @frozen
 class Differences:
     """``missing`` goes into RemoveReplicas(node, as_of=inventory.number), ``found`` into AddReplicas, both at most
-    256 a command.  ``future`` counts what is of this history and was never issued; ``stale`` are of generations that
-    were given up.  ``after`` is where the next call goes on, None at the end of the page."""
+    256 a command.  ``stale`` are of generations that were given up.  ``after`` is where the next call goes on, None
+    at the end of the page."""
 
     missing: tuple[Lost, ...]
     found: tuple[ChunkCommit, ...]
     unknown: int
-    future: int
     stale: tuple[HeldReplica, ...]
     after: bytes | None
 
 
-def compare(store: IKeyValueStore, inventory: Inventory, after: bytes | None = None) -> Differences:
+def compare(
+    store: IKeyValueStore, inventory: Inventory, after: bytes | None = None, is_forked: bool = False
+) -> Differences:
     """Compare a bounded part of a page.
 
     :param after: ``Differences.after`` of the call before; None at the page's beginning.
+    :param is_forked: bytes under an abandoned id are left alone, because the other side may have committed them.
     """
     begin = inventory.after if after is None else after
     prefix = schema.REPLICAS.prefix(inventory.node)
@@ -67,10 +67,9 @@ def compare(store: IKeyValueStore, inventory: Inventory, after: bytes | None = N
     )
     head = queries.head(store)
     issued = Generation(head.generation if head is not None else 0)
-    found, unknown = _found(store, inventory.node, recorded, held, issued)
-    future = sum(_is_of_the_future(head, each) for replicas in held.values() for each in replicas) if head else 0
+    found, unknown = _found(store, inventory.node, recorded, held, issued, is_forked)
     stale = tuple(each for replicas in held.values() for each in replicas if _is_stale(store, each))
-    return Differences(missing, found, unknown, future, stale, None if end == inventory.upto else end)
+    return Differences(missing, found, unknown, stale, None if end == inventory.upto else end)
 
 
 def _is_stale(store: IKeyValueStore, held: HeldReplica) -> bool:
@@ -98,14 +97,6 @@ def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDiges
     return digest_of(sum_of_hashes([key[-12:] + value[_NUMBER] for key, value in pairs])) == told.digest
 
 
-def _is_of_the_future(head: Head, held: HeldReplica) -> bool:
-    """A leader has applied every entry that issued a generation before anybody could write it.  A file id that is far
-    from ours was issued after another recovery, and cannot be confused with one of ours."""
-    issued, generation = head.generation, held.generation
-    is_later = generation > issued and generation >> HISTORY_SHIFT == issued >> HISTORY_SHIFT
-    return is_later and abs(held.file_id - (head.incarnation << 48 | head.file_counter)) < NEAR_IDS
-
-
 def _holds(store: IKeyValueStore, file_id: int, index: int, held: list[HeldReplica] | tuple[()]) -> bool:
     """Whether the recorded bytes are among what is held."""
     if not held:
@@ -120,6 +111,7 @@ def _found(
     recorded: dict[tuple[int, int], int],
     held: dict[tuple[int, int], list[HeldReplica]],
     issued: Generation,
+    is_forked: bool,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
     found, unknown, state = [], 0, Transaction.for_reading(store)
     for (file_id, index), replicas in held.items():
@@ -127,7 +119,7 @@ def _found(
         if chunk is None:
             for each in replicas:
                 kind = None if chunk_of(index) else unused(state, file_id, each.generation)
-                if kind is Unused.ABANDONED or unrecorded_shard(state, _told(node, each)):
+                if (kind is Unused.ABANDONED and not is_forked) or unrecorded_shard(state, _told(node, each)):
                     found.append(_told(node, each))
                 elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):
                     unknown += 1

@@ -5,9 +5,7 @@ at a time.  An inventory is whole when the compared ranges and the listed pages 
 first place to the last.  A node whose last inventory agreed with the record, and that has stored and removed nothing
 since, is asked much more rarely, so that idle disks can rest.
 
-No order to delete goes to a node before this leader has seen its whole inventory, and none to any node once one of them
-holds what this history never issued: then metadata was put back to an older state, and its file ids may mean the bytes
-of files that it has forgotten.
+No order to delete goes to a node before this leader has seen its whole inventory.
 """
 
 from __future__ import annotations
@@ -62,8 +60,6 @@ class InventoryTurns:
         self._agreed: dict[int, tuple[int, float]] = {}  # the node's number then, and until when that spares it a turn
         self._all_are_due = self._is_recovering = False
         self._quiet_at = 0.0
-        self.is_behind = False
-        """A node holds what this history never issued: nothing is deleted in this leadership."""
 
     def wanted(self, node: int) -> None:
         """The node may hold other replicas than recorded: its turn comes soon."""
@@ -105,7 +101,7 @@ class InventoryTurns:
 
     def may_delete(self, node: int) -> bool:
         """Whether orders to delete may go to the node."""
-        return node in self._seen and not self.is_behind
+        return node in self._seen
 
     def ask(self, node: int, now: float, number: int | None = None) -> bool:
         """Whether the answer to this heartbeat asks for an inventory.

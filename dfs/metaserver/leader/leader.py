@@ -49,8 +49,9 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, expiry, queries, schema, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder, UnusedFolder
+from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportWitness, UnusedFolder
 from dfs.protocol.messages.chunks import MAX_PIECES
+from dfs.protocol.messages.forks import with_witness
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
@@ -76,6 +77,7 @@ class PresentHead:
 class Leader:
     """:ivar active: it leads.
     :ivar loaded: it has read what it needs, and serves.
+    :ivar is_backing_up: a client has read its tables for a backup, and has not had that kept yet.
     :ivar followed: the log entry up to which it has heard of every change of the tables; unless ``is_current``, some
         are missing.
     :ivar copies, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to remove.
@@ -90,6 +92,7 @@ class Leader:
     def __init__(self, services: Services, term: int) -> None:
         self.services, self.term = services, term
         self.active, self.loaded = True, False
+        self.began, self.is_backing_up = services.seconds(), False
         self.followed, self.is_current = 0, True
         config, roster, random = services.config, services.roster, services.runtime.random.random
         services.clock.lead(term)
@@ -147,6 +150,21 @@ class Leader:
         """Bring the time in the tables up to date, unless they are read-only.  Raises DFSError."""
         if self.services.clock.unrecorded_ms() >= MAX_LAG_MS and not self.disk_space.is_read_only:
             await self.services.database.propose(AdvanceTime(), Changed)
+
+    # ---- forks
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether a fork is open, so that nothing may be erased."""
+        return bool(self.services.machine.open_forks)
+
+    async def note_witness(self, witness: Fork) -> None:
+        """Open a fork if it has changes that the tables lack.  Raises DFSError."""
+        machine, witness = self.services.machine, evolve(witness, lineage=witness.lineage.tail())
+        if with_witness(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
+            await self.services.database.propose(ReportWitness(witness), Changed)
+            self.check()
+            self.wake("forks")
 
     # ---- periodic jobs
 
@@ -216,8 +234,8 @@ class Leader:
         return self.inventories.is_settled(alive, self.services.seconds())
 
     def may_delete(self, number: int) -> bool:
-        """Whether a replica of the node may be deleted: the node is not dead, and its inventory is known."""
-        return self.inventories.may_delete(number) and self.is_alive(number)
+        """Whether a node may delete a replica: it is not dead, its inventory is known, and no fork is open."""
+        return self.inventories.may_delete(number) and self.is_alive(number) and not self.is_forked
 
     def balance(self, threshold: int) -> Balance:
         """How evenly the nodes are filled now.

@@ -17,6 +17,8 @@ from dfs.metaserver.tables.raft_snapshot import Source
 from dfs.protocol import messages as m
 from dfs.protocol.backup_file import backup_key
 from dfs.protocol.errors import Busy, PreconditionFailed
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
 from dfs.protocol.messages.backups import MOST_LOST
 
 GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
@@ -61,20 +63,21 @@ class BackupRequests:
             self._due = ref(leader), services.seconds()
         return evolve(found, due_ms=int(1000 * (services.seconds() - self._due[1])))
 
-    async def open(self, request: m.OpenTables) -> m.TablesOpened:
-        self._leading()
+    async def open(self, peer: PeerInfo, request: m.OpenTables) -> m.TablesOpened:
+        self._leading().is_backing_up = True
         services = self._services
-        index, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
+        lineage, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
         number, salt = services.keys.current, services.runtime.entropy(16)
-        moment = m.TablesMoment(index, time_ms, services.wall_ms(), number)
-        return m.TablesOpened(moment, state_hash, salt, backup_key(services.keys.secrets[number], salt))
+        moment = m.TablesMoment(lineage.index, time_ms, services.wall_ms(), number)
+        position = lineage.position() if peer.level >= LINEAGE_LEVEL and lineage.has_runs else None
+        return m.TablesOpened(moment, state_hash, salt, backup_key(services.keys.secrets[number], salt), position)
 
-    def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[int, int, bytes]:
+    def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[Lineage, int, bytes]:
         machine, other = self._services.machine, self._reading
         if other is not None and other.reader != reader and other.source.is_open and now - other.heard < GIVE_UP:
             raise Busy("another backup of the metadata is under way")
         self._reading = _Reading(reader, machine.open_backup(), now)
-        return machine.head.index, machine.head.time_ms, machine.state_hash()
+        return machine.lineage, machine.head.time_ms, machine.state_hash()
 
     async def read(self, request: m.ReadTables) -> m.TablesPiece:
         self._leading()
@@ -99,7 +102,7 @@ class BackupRequests:
 
     async def keep(self, request: m.KeepBackup) -> m.Done:
         """Uploads of older backups end first.  Their writers were killed, or have been overtaken."""
-        self._leading()
+        self._leading().is_backing_up = False
         database, start = self._database, 0
         while start < request.file_id and (rows := await database.read(space.uploads, start)):
             for file_id, upload in rows:

@@ -33,7 +33,8 @@ from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
+from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
+from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
@@ -69,6 +70,8 @@ class ChunkServerRequests:
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         check_admitted(services, request)
+        if request.position is not None:  # before it gets any order
+            await leader.note_witness(Fork(request.position, request.name))
         known = await services.database.look(_known, request.incarnation)
         leader.check()
         if known is not None:
@@ -151,7 +154,12 @@ class ChunkServerRequests:
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         """Answer a chunk server's heartbeat.  Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
-        return evolve(answer, protection=self._protection(answer.cluster_time_ms))
+        position = self._position() if answer.leads and peer.level >= LINEAGE_LEVEL else None
+        return evolve(answer, protection=self._protection(answer.cluster_time_ms), position=position)
+
+    def _position(self) -> Lineage | None:
+        lineage = self._services.machine.lineage
+        return lineage.position() if lineage.has_runs else None
 
     async def protection(self, request: GetProtection) -> Protection:
         """Say whether the cluster is protected.  Any member answers, once it has caught up."""

@@ -117,7 +117,7 @@ class DamageRequests:
         leader, roster = self._leading(), self._services.roster
         roster.check_speaker(peer, request.node, request.incarnation)
         alive = frozenset(number for number in roster.numbers() if leader.state(number) is NodeState.ALIVE)
-        proven = frozenset(filter(leader.inventories.may_delete, alive))
+        proven = frozenset(filter(leader.may_delete, alive))
         verdicts = await self._database.read(judge, request, alive, proven)
         leader.check()
         return m.QuarantineJudged(verdicts)

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
@@ -30,8 +29,6 @@ from dfs.protocol.messages import (
     InventoryTaken,
     ProblemKind,
 )
-
-_log = Logger()
 
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
 LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
@@ -82,7 +79,7 @@ class InventoryRequests:
         missing = added = unknown = 0
         after: bytes | None = None
         while True:
-            found = await self._database.look(compare, page, after)
+            found = await self._database.look(compare, page, after, leader.is_forked)
             leader.check()
             for first in range(0, len(found.missing), MAX_COMMITS):
                 items = found.missing[first : first + MAX_COMMITS]
@@ -93,8 +90,6 @@ class InventoryRequests:
             for held in found.stale:
                 stale = Stale(page.node, held.file_id, held.index, held.generation, held.number, held.length)
                 leader.stale.offer(stale)
-            if found.future:
-                self._is_behind(leader, page.node, found.future)
             after = found.after
             if after is None:
                 break
@@ -120,17 +115,6 @@ class InventoryRequests:
         changed = await self._database.propose(command, Changed)
         leader.check()
         return changed.count
-
-    def _is_behind(self, leader: Leader, node: int, count: int) -> None:
-        """Raise the alarm that the metadata is older than a node's replicas.  This leadership then deletes nothing."""
-        sentence = (
-            f"{self._services.roster.name(node)} holds {count} replicas that metadata has not issued yet: the metadata "
-            "was restored from an older state, so nothing is deleted"
-        )
-        if not leader.inventories.is_behind:
-            _log.critical("{sentence}", sentence=sentence)
-        leader.inventories.is_behind = True
-        self._services.alarms.set(ProblemKind.METADATA_OUTDATED, "", sentence)
 
     def _end_if_whole(self, leader: Leader, node: int, turn: Turn) -> None:
         if not leader.inventories.end_if_whole(node, turn):

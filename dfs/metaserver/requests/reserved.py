@@ -75,19 +75,12 @@ class ReservedRequests:
         return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
 
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
-        """
-        Take ``count`` reserved ids, or none at all.  No range is reserved before the inventories show that metadata was
-        not put back to an older state: it could cover files that were forgotten, and its end would make them garbage
-        (S16).
-        """
+        """Take ``count`` reserved ids, or none at all."""
         config, reserved = self._services.config, leader.reserved_ids
         async with self._reserving:
             leader.check()
             if ids := reserved.take(count, above, leader.now_ms()):
                 return ids
-            alive = filter(leader.is_alive, self._services.roster.numbers())
-            if not all(map(leader.inventories.may_delete, alive)):
-                return []
             command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
             reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
             leader.check()

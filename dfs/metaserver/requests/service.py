@@ -29,6 +29,7 @@ from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
+from dfs.metaserver.requests.forks import ForkRequests
 from dfs.metaserver.requests.full_disks import SpaceRequests
 from dfs.metaserver.requests.handlers import handlers_of
 from dfs.metaserver.requests.history import HistoryRequests
@@ -110,6 +111,7 @@ class MetaService:
             ExplainRequests(services, self.leading),
             FileRequests(services, self.leading, self._leader),
             FolderRequests(services, self.leading),
+            ForkRequests(services, self.leading, self._leader, raft.status),
             HistoryRequests(services, self.leading),
             InventoryRequests(services, self.leading),
             MachineRequests(services, self.leading),

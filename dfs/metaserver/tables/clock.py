@@ -20,7 +20,6 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import MAX_CLOCKS, FileRecord, NumberRecord
 from dfs.protocol.values import LAST_DATE_MS
-from dfs.raft.survivor import FIRST_SECOND
 
 Clocks = Sequence[tuple[int, NumberRecord]]
 """The rows of CLOCKS: the first stamp of each span, and its offset."""
@@ -29,7 +28,7 @@ MINUTE_MS = 60_000
 DAY_MS = 86_400_000
 YEAR_MS = 365 * DAY_MS
 LAG_MS = 10_000  # by which the tables' cluster time may be behind the leader's
-EARLIEST_MS = FIRST_SECOND * 1000
+EARLIEST_MS = 1_577_836_800_000  # 2020
 """A clock that shows less has never been set."""
 
 

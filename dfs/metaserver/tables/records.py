@@ -15,8 +15,10 @@ from attrs import define, fields, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
+from dfs.protocol.lineage import MAX_RUNS, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
 from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
@@ -585,7 +587,7 @@ class RebuildRecord:
     is above.
 
     :ivar known_below: if it began with a backup, that knew all about the files with lower ids.  Otherwise 0.
-    :ivar stamp: the last one of that backup.
+    :ivar stamp: the last one of that backup, or 0 for a merge.
     :ivar keeps_redundancy: nobody has set a redundancy since, so the policies may be older than those that the
         recovered files followed.  These files are converted to no weaker scheme.
     :ivar unknown_from: if that backup was of rebuilt tables, it may lack files with ids from this one on and below
@@ -600,9 +602,24 @@ class RebuildRecord:
     unknown_from: Annotated[U64, Since(6)] = 0
     unknown_below: Annotated[U64, Since(6)] = 0
 
+    @property
+    def is_merge(self) -> bool:
+        """Whether the files are of a side that the owner has chosen against."""
+        return bool(self.known_below) and not self.stamp
+
     def knew(self, file_id: int) -> bool:
         """Whether the backup knew all about this file."""
         return file_id < self.known_below and not self.unknown_from <= file_id < self.unknown_below
+
+
+@frozen
+class LineageRecord:
+    """See dfs.protocol.lineage and LineageReport.  The last run has issued the file ids above ``skipped_to``."""
+
+    runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
+    skipped_to: U64 = 0
+    forks: Forks = ()
+    overruled: Epochs = ()
 
 
 @frozen
@@ -760,6 +777,8 @@ class Head:
     position_offset: Annotated[U64, Since(6)] = 0  # see ChangePage
     first_position: Annotated[U64, Since(6)] = 0
     marked_bytes: Annotated[U64, Since(6)] = 0  # of the files that may wait for their conversion
+    changes: Annotated[U64, Since(7)] = 0  # see Lineage; 0 until the first run
+    changed_ms: Annotated[U64, Since(7)] = 0
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

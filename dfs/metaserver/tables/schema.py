@@ -83,6 +83,7 @@ EVENTS = Table(b"E", "Q", r.EventRecord)  # sequence
 EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)
 SPACE = Table(b"%", "", r.SpaceRecord)
 BACKUPS = Table(b"^", "Q", r.BackupRecord)  # file id
+LINEAGE = Table(b"~", "", r.LineageRecord)
 REBUILD = Table(b"B", "", r.RebuildRecord)
 DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then deleted, so it is never recovered again
 

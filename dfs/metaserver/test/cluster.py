@@ -15,6 +15,7 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
 from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.values import CHUNK_SIZE, FileId, Generation, NodeNumber, Purpose, Role, cluster_id_of, file_digest
 from dfs.simulation.world.host import SimulatedHost, World
 
@@ -115,9 +116,11 @@ class Chunk:
             except DFSError as error:
                 self.refused.append(error)
 
+    position: Lineage | None = None
+
     async def _register(self, connection: IConnection) -> None:
         who = self.name, self.address, self.incarnation, self.boot, self.rack
-        request = m.Register(*who, 1 << 40, self.free, self.number, available=self.free)
+        request = m.Register(*who, 1 << 40, self.free, self.number, available=self.free, position=self.position)
         registered = await connection.call(request, 5.0)
         assert isinstance(registered, m.Registered)
         self.node = registered.node

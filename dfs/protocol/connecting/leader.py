@@ -38,7 +38,7 @@ from dfs.protocol.errors import (
     WrongCluster,
 )
 from dfs.protocol.interfaces import IConnection, Identity, IService
-from dfs.protocol.messages import GetMembers, GetStatus, Members, Status
+from dfs.protocol.messages import GetLineage, GetMembers, GetStatus, Members, Status
 from dfs.runtime.backoff import full_jitter
 from dfs.runtime.interfaces import Runtime
 
@@ -390,7 +390,7 @@ class LeaderCaller:
             for member in answer.members:
                 if member.name == answer.leader and member.address and not self._route.leader:
                     self._route.follow(address if member.name == answer.node else member.address)
-        if isinstance(request, GetStatus) or (isinstance(request, GetMembers) and not request.of_leader):
+        if isinstance(request, GetStatus) or (isinstance(request, GetMembers | GetLineage) and not request.of_leader):
             return
         self._route.follow(address)
         if self._learning is None and self._runtime.reactor.seconds() - self._learnt_at >= LEARN_INTERVAL:

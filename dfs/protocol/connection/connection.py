@@ -314,11 +314,12 @@ class Connection(Protocol):
     def open_get(self, request: object, sink: IBlockSink, timeout: float) -> Deferred[tuple[object, IIncomingStream]]:
         return self._slot.open_get(request, sink, timeout)
 
-    def send(self, payload: bytes) -> None:
+    def send(self, payload: bytes) -> bool:
         if self._port.unsent > MAX_ONE_WAY_BUFFER or len(payload) > MAX_BODY:
             self.dropped += 1
-        else:
-            self._port.write(encode_frame(FrameType.MESSAGE, 0, 0, payload))
+            return False
+        self._port.write(encode_frame(FrameType.MESSAGE, 0, 0, payload))
+        return True
 
     def close(self) -> None:
         self._port.close()

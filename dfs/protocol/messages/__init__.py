@@ -25,6 +25,7 @@
     public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
+    forks     the lineage of the metadata, and states that have changes which it lacks
     backups   the tables as a file on the chunk servers
     rebuild   a namespace from chunk servers alone
     recipes   what chunk servers keep of composed files, for a rebuild
@@ -44,6 +45,7 @@ from dfs.protocol.messages.chunks import *
 from dfs.protocol.messages.explain import *
 from dfs.protocol.messages.files import *
 from dfs.protocol.messages.folders import *
+from dfs.protocol.messages.forks import *
 from dfs.protocol.messages.health import *
 from dfs.protocol.messages.history import *
 from dfs.protocol.messages.keys import *

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.values import FileId, PartKey
 
 BACKUP_PART = PartKey(0, 1)
@@ -44,6 +45,7 @@ class TablesOpened:
     state_hash: Bytes32
     salt: Bytes16
     key: Bytes32
+    position: Annotated[Lineage | None, Since(7)] = None
 
 
 @record

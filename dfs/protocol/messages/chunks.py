@@ -8,6 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.redundancy import Scheme
@@ -45,6 +46,7 @@ class Register:
     number: U64
     encrypted: Annotated[bool, Since(5)] = False  # its folder, as in DiskInfo
     available: Annotated[U64 | None, Since(6)] = None  # as in Heartbeat
+    position: Annotated[Lineage | None, Since(7)] = None  # the latest that a leader has told this folder
 
 
 @record
@@ -218,6 +220,7 @@ class HeartbeatAnswer:
     next_ms: U32 = 0
     protection: Annotated[Protection | None, Since(4)] = None
     tables: Annotated[U64, Since(6)] = 0
+    position: Annotated[Lineage | None, Since(7)] = None  # of the leader's lineage
 
 
 @record

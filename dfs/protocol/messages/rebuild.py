@@ -10,6 +10,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_RECOVERED, MAX_REPLICA_PAGE
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.chunks import HeldReplica
 from dfs.protocol.messages.files import CommittedChunk
 from dfs.protocol.redundancy import Scheme
@@ -39,13 +40,15 @@ class DescribedReplica:
 @record
 class ReplicaPage:
     """``upto`` is the last position that the page covers, 12 x ff at the end.  ``founding`` is that of the cluster that
-    the server stays with, b"" before its first; ``unreadable`` counts replicas left out, whose footer was not read."""
+    the server stays with, b"" before its first; ``unreadable`` counts replicas left out, whose footer was not read.
+    ``position`` is the one that the server would register with."""
 
     node: NodeName
     founding: Annotated[bytes, Blob(32)]
     upto: Position
     replicas: Annotated[tuple[DescribedReplica, ...], AtMost(MAX_REPLICA_PAGE)]
     unreadable: U32
+    position: Annotated[Lineage | None, Since(7)] = None
 
 
 @record
@@ -63,10 +66,14 @@ class BeginRebuild:
     Begin to rebuild the metadata from the chunk servers.  ``file_id`` and ``generation`` are the highest that chunk
     servers hold.  Only an empty namespace begins a rebuild once, and from then on every id that it issues is far above
     both.
+
+    :ivar known_below: unless it is 0, a namespace that has files begins one too.  It is to get the files of a fork,
+        which have this id or higher ones.  Its own files keep their names.
     """
 
     file_id: FileId
     generation: Generation
+    known_below: Annotated[U64, Since(7)] = 0
 
 
 @record

@@ -212,6 +212,9 @@ REQUESTS: dict[int, Entry] = {
     0xCE: _client(m.GetTrends, m.Trends, ANY_USER),
     0xAE: _client(m.GetSafety, m.Safety, ANY_USER),
     0xAF: _client(m.ReportDisks, m.Done, Rights(rank=Rank.GATEWAY)),
+    0x200: _client(m.GetLineage, m.LineageReport, ANY_USER),
+    0x201: _client(m.ReportWitness, m.Done, ADMIN_CHANGE),
+    0x202: _client(m.EndForks, m.Done, ADMIN_CHANGE),
     0x2C: _client(m.GetSpace, m.SpaceUse, ANY_USER),
     0x2D: _client(m.CheckRoom, m.Done, needs(lambda r: [(WRITE, r.name)])),
     0x2E: _client(m.EndIdleUploads, m.UploadsEnded, ADMIN_CHANGE),
@@ -389,6 +392,7 @@ ANSWERS: dict[int, type[Any]] = {
     0x1C0: m.Backups,
     0x1C1: m.TablesOpened,
     0x1C2: m.TablesPiece,
+    0x1C8: m.LineageReport,
 }
 
 TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}

@@ -134,6 +134,10 @@ class RaftCore:
         self._guard(election.leader_refused, s, member)
         self._guard(replication.member_reset, s, member)
 
+    def member_ends_at(self, member: str, index: int) -> None:
+        """The log of ``member`` ends at ``index``, whatever it has acknowledged before."""
+        self._guard(replication.member_ends_at, self._enter(), member, index)
+
     def campaign(self) -> None:
         """Begin an election now, as an operator or a test does."""
         s = self._enter()

@@ -6,7 +6,8 @@ SNAPSHOT: what it needs was compacted; a transfer brings it, and no entry is sen
 A follower that lost its tables but not its log gets a snapshot in addition to what its mode says.  It is probed and
 sent entries like any other, and its acknowledgements count.  It cannot become leader.
 
-Invariants: match < next; match only rises; in mode SNAPSHOT there is a transfer.
+Invariants: match < next; match only rises, unless the follower has forgotten entries; in mode SNAPSHOT there is a
+transfer.
 """
 
 from __future__ import annotations

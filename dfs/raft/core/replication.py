@@ -268,6 +268,16 @@ def _refused(s: State, member: str, progress: Progress, reply: AppendReply) -> N
     send_appends(s, member)
 
 
+def member_ends_at(s: State, member: str, index: int) -> None:
+    """A member that has forgotten entries is probed like a new one.  What was committed stays so."""
+    progress = s.progress.get(member) if s.role is Role.LEADER else None
+    if progress is not None and index < progress.match:
+        s.trace(f"hears that the log of {member} ends at {index}, not at {progress.match}")
+        progress.match = 0
+        if progress.mode is not Mode.SNAPSHOT:
+            progress.probe(index + 1)
+
+
 def advance_commit(s: State) -> None:
     """Commit what a majority holds durably, if its last entry is of this term (thesis 3.6.2)."""
     if s.role is not Role.LEADER:

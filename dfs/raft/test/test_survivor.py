@@ -1,6 +1,5 @@
 """One member goes on alone."""
 
-from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core.types import SnapshotMark
@@ -51,16 +50,6 @@ class SurvivorTests(SynchronousTestCase):
         self.start_survivor()
         self.cluster.propose(b"later")
 
-    def test_interrupted(self):
-        """The end of the log as it was before can still be told, compacted or not, also after several attempts."""
-        for settings in ({}, {"trailing_entries": 0, "sync_interval": 0.2}):
-            self.lose_majority(**settings)
-            disk = self.survivor.host.disk
-            before = log_end(disk, "/raft")
-            for epoch in (1, 2):
-                go_on_alone(disk, "/raft", "s", b"skip")
-                self.assertEqual(log_end(disk, "/raft", is_interrupted=True), evolve(before, epoch=epoch))
-
     def test_can_replay(self):
         """Only from an entry that the log holds: not from its boundary, from another term or from beyond its end."""
         self.lose_majority(trailing_entries=5, sync_interval=0.2)
@@ -90,14 +79,8 @@ class SurvivorTests(SynchronousTestCase):
 
 
 class EpochTests(SynchronousTestCase):
-    def test_later_wins(self):
-        """Of two survivors that know nothing of each other, the later one gets the higher epoch."""
-        now = 1_800_000_000
-        self.assertLess(next_epoch(5, now, 0.9), next_epoch(0, now + 1, 0.1))
-
-    def test_wrong_clock(self):
-        """Far behind or far ahead, chance keeps two survivors apart, and the term stays exact in JSON."""
-        known = next_epoch(0, 1_800_000_000, 0.0)
-        for now in (0, 1e12):
-            one, other = (next_epoch(known, now, chance) for chance in (0.0, 0.5))
-            self.assertTrue(known < one < other < 2**53 // EPOCH)
+    def test_chance(self):
+        """It keeps two survivors apart, and the term stays exact in JSON, also above an epoch that 0.4.0 chose."""
+        known = 300_000_000
+        one, other = (next_epoch(known, chance) for chance in (0.0, 0.999))
+        self.assertTrue(known < one < other < 2**53 // EPOCH)

@@ -22,8 +22,9 @@ from dfs.cli.serve import install
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
+from dfs.protocol.lineage import Lineage, Run
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
-from dfs.serve import labels, record
+from dfs.serve import labels, record, witnesses
 from dfs.serve.contents import NO_KEY, SET_ASIDE, look
 from dfs.serve.disk import Disk
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
@@ -257,103 +258,47 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in labels.report(machine).present}, {"nas"})
 
-    def recovered_elsewhere(self, members):
-        """The second disk knows of a later history, and is mounted only after the start."""
-        self.stop()
-        late = record.decode(Path(self.b, "disk.json").read_bytes())
-        late = evolve(late, notes=evolve(late.notes, epoch=1, members=members))
-        Path(self.b, "disk.json").write_bytes(record.encode(late))
-        os.rename(self.b, self.c)
+    def test_member_of_another_side(self):
+        """It does not run, and its disk keeps the notes of its side.  Then it is set aside, beside an earlier one."""
         machine = self.start(self.a, self.b)
-        os.rename(self.c, self.b)
-        self.run_for(2)
-        self.assertEqual((machine.notes.epoch, machine.notes.members, machine.recoveries_followed), (1, members, 1))
-        return [machine.has_current_member(disk.saved) for disk in machine.disks]
-
-    def test_survivor_is_mounted_last(self):
-        """Its later history wins.  The old member is set aside, beside one that an earlier recovery has left."""
-        machine = self.start(self.a, self.b)
-        machine.add_member(machine.disks[1])
-        self.run_for(1)
-        for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older"), Path(self.b, "metadata/new")):
+        for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older")):
             folder.mkdir(parents=True)
-        members = {"nas-2.m1": f"127.0.0.1:{machine.disks[1].saved.member_port}"}
-        self.assertEqual(self.recovered_elsewhere(members), [False, True])
-        self.machine.drop_member(self.machine.disks[0])
-        self.run_for(1)
-        kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
-        self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
-        reported = [each.path for each in labels.report(self.machine).unused if each.is_set_aside]
-        self.assertEqual(reported, [f"{self.a}/{SET_ASIDE}", f"{self.a}/{SET_ASIDE}.2"])
-
-    def test_only_what_is_there_is_said_to_be_kept(self):
-        """After a restore, the folders of the former members are often gone."""
-        machine = self.start(self.a, self.b)
-        machine.add_member(machine.disks[1])
-        self.run_for(1)
-        Path(self.b, "metadata/raft").mkdir(parents=True)
-        machine.note(epoch=1)
+        machine.follow(1, {"nas-3.m2": "127.0.0.1:7003"})
         self.run_for(2)
-        for disk in machine.disks:
-            machine.drop_member(disk)
-        (said,) = (each for each in self.told if "kept there" in each)
-        self.assertIn(f"the metadata on {self.b} ", said)
-
-    def test_later_epoch_without_a_member(self):
-        """The old member stops, but keeps its folder, because it may be all that is left."""
-        self.start(self.a, self.b)
-        Path(self.a, "metadata/old").mkdir(parents=True)
-        self.assertEqual(self.recovered_elsewhere({"nas-3.m2": "127.0.0.1:7003"}), [False, False])
-        self.assertEqual((self.machine.disks[0].saved.member, os.listdir(f"{self.a}/metadata")), ("nas-1.m1", ["old"]))
-
-    def test_remembered_epoch(self):
-        """Disks that have missed a recovery of this machine run no member, though they know nothing of it."""
-        machine = self.start(self.a)
-        self.assertTrue(machine.has_current_member(machine.disks[0].saved))
-        RealSystem().remember_epoch(machine.cluster, 7)
-        self.stop()
-        machine = self.start(self.a)
+        self.assertEqual([disk.saved.notes.epoch for disk in machine.disks], [0, 1])
         self.assertFalse(machine.has_current_member(machine.disks[0].saved))
-
-    def test_folder_of_no_member(self):
-        """A member that the cluster has removed is deleted.  Metadata that appears there later is not."""
-        machine = self.start(self.a, self.b)
-        Path(self.a, "metadata/removed").mkdir(parents=True)
         machine.drop_member(machine.disks[0])
         self.run_for(1)
-        Path(self.a, "metadata/restored").mkdir(parents=True)
-        machine.note(epoch=1)
-        self.run_for(1)
-        self.assertEqual([each.name for each in Path(self.a).glob("metadata*/*")], ["restored"])
+        kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
+        self.assertEqual((kept, machine.disks[0].saved.notes.epoch), ([["older"], ["old"]], 1))
 
-    def test_retired_after_a_recovery(self):
-        """The disk's member may be all that is left of another history, so it is kept, without its ballast."""
+    def test_folder_without_a_lineage(self):
+        """What 0.4.0 has set aside is reported, and never deleted."""
+        machine = self.start(self.a)
+        Path(self.a, SET_ASIDE, "tables").mkdir(parents=True)
+        Path(self.a, SET_ASIDE, "tables/STORE").touch()
+        self.run_for(2)
+        machine.disks[0].discard(SET_ASIDE)
+        self.run_for(2)
+        self.assertEqual(witnesses.kept(machine, None), [f"{self.a}/{SET_ASIDE}"])
+
+    def test_memory(self):
+        """A start finds what was served from these disks, and nothing of a copy at another path."""
+        machine, served = self.start(self.a), Lineage((Run(1, 2, 3),), 0, 4)
+        self.wait(machine.remember(0, served))
+        self.wait(machine.memory.remember(machine.cluster, 7, Lineage((Run(5, 6, 7),), 0, 8), [self.c]))
+        self.stop()
+        machine = self.start(self.a)
+        self.assertEqual((machine.memory.epoch, machine.memory.position), (0, served))
+
+    def test_retired(self):
+        """The disk's member may be all that is left of another side, so it is kept, without its ballast."""
         machine = self.start(self.a, self.b)
-        machine.note(epoch=1)
         Path(self.a, "metadata/raft").mkdir(parents=True)
         Path(self.a, "metadata/ballast").touch()
         machine.retire(machine.disks[0])
         self.run_for(1)
         self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["raft"])
-
-    def test_retired_before_it_knows_of_a_recovery(self):
-        """A machine that returns may hear of its disk's removal first.  A member that it still lists is kept."""
-        machine = self.start(self.a, self.b)
-        Path(self.a, "metadata/raft").mkdir(parents=True)
-        machine.retire(machine.disks[0])
-        self.run_for(1)
-        self.assertEqual([each.parent.name for each in Path(self.a).glob("metadata*/raft")], [SET_ASIDE])
-
-    def test_recovered_in_the_first_format(self):
-        """That format does not tell which history the member has, so it is not taken for one before any recovery."""
-        machine = self.start(self.a, self.b)
-        Path(self.a, "metadata/raft").mkdir(parents=True)
-        recovered = record.decode(FIRST_FORMAT.replace(b'"epoch": 0', b'"epoch": 1'))
-        machine.disks[0].record = evolve(machine.disks[0].record, member_epoch=recovered.member_epoch)
-        machine.note(epoch=7, continues=0)
-        machine.drop_member(machine.disks[0])
-        self.run_for(1)
-        self.assertEqual([each.parent.name for each in Path(self.a).glob("metadata*/raft")], [SET_ASIDE])
 
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
@@ -407,7 +352,7 @@ class MachineTests(SynchronousTestCase):
         machine = self.start(self.a, self.b)
         Path(self.a, METADATA).mkdir()
         Path(self.a, METADATA, "log").touch()
-        crash = self.patch(Disk, "_clear_member", lambda *_: None)
+        crash = self.patch(Disk, "_set_member_aside", lambda *_: None)
         machine.note(epoch=1)
         machine.drop_member(machine.disks[0])
         self.run_for(1)

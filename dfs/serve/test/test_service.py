@@ -17,7 +17,8 @@ class EndTests(SynchronousTestCase):
         machine = SimpleNamespace(tend=list, release=lambda: succeed(None), notes=SimpleNamespace(disks={"m-1": None}))
         servers = SimpleNamespace(tend=list, stop=lambda: succeed(None))
         service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, self.fail)
-        service._keep_stewarding = self.steward
+        service._keep_stewarding, service._steward.finish = self.steward, lambda: succeed(None)
+        service._steward.sides.tend = list
         self.running = Deferred.fromCoroutine(service.run(self.signals, False, False, None))
 
     async def steward(self, *_):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from dfs.client.errors import BadRequest, FileNotFound, HistoryGone
+from dfs.metaserver.tables.clock import EARLIEST_MS
 from dfs.protocol.messages import ProblemKind
-from dfs.raft.survivor import FIRST_SECOND
 from dfs.simulation.mirror.clocks import YEAR, WrongClocks
 from dfs.simulation.mirror.sites import DAY, Sites
 from dfs.simulation.world.host import EPOCH
@@ -48,7 +48,7 @@ class Moments:
         """A clock that is somewhat ahead looks like an outage.  One that goes back by less than the outages so far
         looks like the correction of that, and so may any jump in a cluster that was founded with a wrong clock."""
         shown = self._sites.now + error
-        if EPOCH + shown < FIRST_SECOND:
+        if 1000 * (EPOCH + shown) < EARLIEST_MS:
             return True
         return all(first for _, first, _ in self._clocks.errors) and (error > 2 * YEAR or shown < -120.0)
 

@@ -125,14 +125,6 @@ async def interrupted(env: Environment) -> None:
     await env.until(lambda: replicas(env) == before, 60.0, "the bytes are deleted")
 
 
-async def put_back(env: Environment) -> None:
-    """Metadata that found itself behind its chunk servers reserves nothing; small files are stored all the same."""
-    leader = await leadership(env)
-    leader.inventories.is_behind = True
-    await put(env, "small", 100)
-    check(not leader.services.machine.head.reserved, "a range was reserved")
-
-
 SCENARIOS = (
     Scenario("S05", "small files take one entry", one_entry),
     Scenario("S45", "small files come down together", few_rounds),
@@ -141,5 +133,4 @@ SCENARIOS = (
     Scenario("S26", "the answer for a small file is lost", lost_answer),
     Scenario("S26", "the commit of a small file is late", late_commit),
     Scenario("S15", "a small file is interrupted", interrupted),
-    Scenario("S16", "older metadata reserves no ids", put_back),
 )

@@ -8,5 +8,6 @@
     ledger     which acknowledged changes must be there
     owner      what the owner types and sees
     events     what can happen
+    images     what can bring the past back
     hunt       draws the events of a seed, and checks the end
 """

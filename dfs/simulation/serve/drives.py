@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Iterable
-from contextlib import suppress
 from itertools import count
 
 from dfs.disk.errors import DiskError
-from dfs.raft.errors import RaftError
-from dfs.raft.survivor import LogEnd, log_end
 from dfs.runtime.address import Address
-from dfs.runtime.local_cluster import METADATA
-from dfs.serve.contents import SET_ASIDE
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import Folder, LockedFolder
-from dfs.simulation.cluster.disk_view import clone
+from dfs.simulation.cluster.disk_view import clone, paths, peek
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost
 
@@ -44,27 +39,34 @@ class Drive:
         clone(former, self.files, ROOT)
         former.shut_down()
 
-    def logs(self) -> dict[str, LogEnd]:
-        """Of the folders of metadata that a recovery could go on from, by name.  It reads a copy of the drive."""
-        copy, found = self._format(), {}
-        clone(self.files, copy, ROOT)
-        for name in copy.list_folder(ROOT):
-            if (name == METADATA or name.startswith(SET_ASIDE)) and copy.exists(f"{ROOT}/{name}/tables/STORE"):
-                with suppress(RaftError, DiskError):  # such as a member that has not received anything yet
-                    found[name] = log_end(copy, f"{ROOT}/{name}/raft")
-        return found
+    def image(self) -> SimulatedDisk:
+        """What a snapshot of its file system holds."""
+        clone(self.files, image := self._format(), ROOT)
+        return image
+
+    def put_back(self, image: SimulatedDisk) -> None:
+        """It has to be mounted again."""
+        self.files.shut_down()
+        self.files = self._format()
+        clone(image, self.files, ROOT)
+
+    def holds(self, folder: str, words: Iterable[bytes]) -> set[bytes]:
+        """Those of the words that lie in the folders whose names begin so."""
+        names = [path for path in paths(self.files, ROOT) if path.startswith(f"{ROOT}/{folder}")]
+        contents = [content for path in names if (content := peek(self.files, path))]
+        return {word for word in words if any(word in content for content in contents)}
 
 
 class SimulatedSystem:
     """See :class:`dfs.serve.system.ISystem`.
 
     :ivar mounts: the file systems by mount point.  That of a failed drive stays until it is unmounted.
-    :ivar epochs: what the system's own disk remembers.
+    :ivar memory: what the system's own disk remembers.
     """
 
     def __init__(self, host: SimulatedHost) -> None:
         self.mounts: dict[str, SimulatedDisk] = {}
-        self.epochs: dict[str, int] = {}
+        self.memory: dict[str, str] = {}
         self._ip, self._own, self._devices = host.ip, host.disk, count(1)
         self._own.make_folders(ROOT)
 
@@ -97,11 +99,11 @@ class SimulatedSystem:
     def mount_roots(self) -> dict[str, str]:
         return {}
 
-    def served_epoch(self, cluster: str) -> int:
-        return self.epochs.get(cluster, 0)
+    def recall(self, cluster: str) -> str:
+        return self.memory.get(cluster, "")
 
-    def remember_epoch(self, cluster: str, epoch: int) -> None:
-        self.epochs[cluster] = epoch
+    def remember(self, cluster: str, text: str) -> None:
+        self.memory[cluster] = text
 
     def own_address(self, peers: Iterable[str]) -> str:
         return self._ip

@@ -163,7 +163,7 @@ async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
     machine.cut_power()
     machine.system.mounts.clear()
     if dice.chance(0.2):
-        machine.system.epochs.clear()
+        machine.system.memory.clear()
     machine.host.wall_offset = dice.weighted([(0.0, 8.0), (-50 * YEAR, 1.0)])
     machine.start()
     for path in dice.shuffled(machine.drives):
@@ -184,7 +184,7 @@ async def disks_swap(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     away = [path for path in machine.drives if not machine.is_mounted(path)]
     machine.system.mounts.clear()
     if dice.chance(0.5):
-        machine.system.epochs.clear()
+        machine.system.memory.clear()
     for path in away:
         machine.mount(path)
     machine.start()

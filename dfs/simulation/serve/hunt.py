@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import math
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
@@ -14,11 +13,11 @@ from twisted.internet.defer import Deferred
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
-from dfs.raft.survivor import LogEnd, epoch_of
-from dfs.runtime.local_cluster import CHUNKS, METADATA, disk_of, is_metadata_disk
+from dfs.runtime.local_cluster import CHUNKS, disk_of, is_metadata_disk
 from dfs.serve.members import VOTERS
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve.drives import ROOT, Drive
+from dfs.simulation.serve import images
+from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import EVENTS
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import Owner, record_of
@@ -35,9 +34,15 @@ SETTLE = 400.0
 REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICAS))
 """What may be left of a history that a recovery has given up."""
 
+LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
+"""What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
+
 
 class Hunt:
-    """:param keep: the numbers of the steps whose events happen; None is all."""
+    """With an odd seed, drives are also copied, put back and lent.
+
+    :param keep: the numbers of the steps whose events happen; None is all.
+    """
 
     def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
         self.world, self.owner, self._keep = world, Owner(world), keep
@@ -48,25 +53,50 @@ class Hunt:
     async def run(self) -> None:
         owner, dice = self.owner, Dice(self.world.random("machines"))
         await owner.add_machine(dice.pick([1, 2, 2, 2, 3, 3, 4, 5]), has_ssd=dice.chance(0.3))
+        events = EVENTS
+        if self.world.seed % 2:
+            events += images.EVENTS
+            owner.take_image()
         for step in range(STEPS):
             dice = Dice(self.world.random(f"step {step}"))
             await self._work(dice)
             if self._keep is None or step in self._keep:
-                event = dice.weighted(EVENTS)
+                event = dice.weighted(events)
                 self.world.note(f"step {step}: {event.__name__}")
                 self.events[event.__name__.replace("_", " ")] += 1
                 with suppress(DFSError):
                     await event(owner, dice.pick(owner.machines), dice)
-                await owner.sleep(dice.pick(PAUSES))
+                await self._watch(dice.pick(PAUSES))
             self._unplug_retired()
-        await self.finish()
+        await self.finish(other_side=dice.chance(0.5))
 
     async def _work(self, dice: Dice) -> None:
         owner = self.owner
         machine = dice.pick(owner.machines)
         self.operations["upload"] += await owner.store(machine, dice.content(dice.pick(LENGTHS)))
+        name = dice.pick(list(owner.ledger.files))
         if dice.chance(0.2):
-            await owner.delete(machine, dice.pick(list(owner.ledger.files)))
+            await owner.delete(machine, name)
+        elif dice.chance(0.3):
+            await owner.rename(machine, name)
+        elif dice.chance(0.1):
+            with suppress(DFSError):
+                async with owner.client(machine) as client:
+                    await client.backups.make()
+
+    async def _watch(self, seconds: float) -> None:
+        """Let time pass, in which no last witness of a change may be erased."""
+        owner, drives = self.owner, [drive for _, _, drive in self.owner.drives()]
+        if owner.ledger.is_whole:
+            await owner.sleep(seconds)
+            return
+        held, contents = owner.held(drives), owner.on_disk(drives)
+        await owner.sleep(seconds)
+        held, contents = held - owner.held(drives), contents - owner.on_disk(drives)
+        held |= {name for name, file in owner.ledger.files.items() if file.content in contents}
+        with suppress(DFSError):
+            for word in owner.ledger.silently_missing(await owner.names(), held) if held else ():
+                self.violations.append(f"the last witness of {word} was erased")
 
     def _unplug_retired(self) -> None:
         for machine, path, drive in list(self.owner.drives()):
@@ -78,12 +108,13 @@ class Hunt:
                     machine.cut_power()
                     self.owner.machines.remove(machine)
 
-    async def finish(self) -> None:
-        """Mend all, do what `dfs serve` advises, and check what is there."""
+    async def finish(self, other_side: bool = False) -> None:
+        """Mend all, do what `dfs serve` advises, and check what is there.
+
+        :param other_side: the owner first chooses against the served side of a fork.
+        """
         owner = self.owner
         self.world.note("step last: all is mended")
-        epochs = {record.member_epoch for record in owner.records() if record.member}
-        before = {drive: drive.logs() for _, _, drive in owner.drives()}
         for machine, path, drive in owner.drives():
             drive.files.crash_at(None)
             drive.files.volume.foreign = 0
@@ -93,22 +124,31 @@ class Hunt:
             was_left_out, machine.leaves_out = machine.leaves_out, False
             if machine.state is None or was_left_out:
                 machine.start()
-        await self._come_to_rest()
+        await self._come_to_rest(other_side)
         async with owner.client() as client:
-            final = await owner.epoch(client)
-            self.violations += owner.ledger.violations(final, await owner.read_all(client))
-        self._check_histories(final, epochs)
+            found = await owner.read_all(client)
+        self.violations += owner.ledger.violations(found, owner.on_disk(owner.mounted()))
+        await self._check_no_step_back()
         for machine, path, drive in owner.drives():
             if path == machine.metadata and drive.files.exists(f"{ROOT}/{CHUNKS}"):
                 self.violations.append(f"the metadata disk {drive.name} has chunks")
-        self._check_set_aside(final, before)
+        for record in owner.records():
+            if record.member_number > STEPS:
+                self.violations.append(f"{record.name} has used up {record.member_number} names for its members")
         if not await owner.store(owner.machines[0], b"last"):
             self.violations.append("the cluster is at rest, but takes no upload")
-        self.operations["recovery"] += len(owner.ledger.origins)
 
-    async def _come_to_rest(self) -> None:
+    async def _check_no_step_back(self) -> None:
+        """Raises DFSError."""
+        owner = self.owner
+        for word in owner.ledger.silently_missing(await owner.names(), owner.held(owner.mounted())):
+            self.violations.append(f"a drive holds {word}, but it is not served, and no fork was shown")
+
+    async def _come_to_rest(self, other_side: bool) -> None:
         owner, begun = self.owner, self.world.clock.now
-        led = begun
+        led, has_rebuilt = begun, False
+        if not owner.ledger.is_whole:
+            await self._watch(2 * DEAD_AFTER)
         while complaint := await self._complaint():
             now = self.world.clock.now
             if now - begun > SETTLE:
@@ -116,13 +156,42 @@ class Hunt:
             led = led if complaint == NO_LEADER else now
             if now - led > 60.0:
                 led = now
-                self.operations["last recovery"] += 1
-                if not owner.has_destroyed_a_disk:
-                    raise AssertionError("every disk is back, but there is no leader")
-                for machine in owner.machines:
-                    if await owner.health() is None:
-                        await owner.recover(machine)
-            await owner.sleep(5.0)
+                await self._recover()
+            elif complaint == FORKED:
+                self.operations["fork"] += 1
+                await self._watch(DEAD_AFTER)
+                await owner.choose(other_side)
+                other_side = has_rebuilt = False
+            elif complaint == TWINS:
+                await self._unplug_twins()
+            elif complaint == UNKNOWN and not has_rebuilt:
+                with suppress(DFSError):
+                    await owner.rebuild()
+                    has_rebuilt = True
+            elif complaint == UNKNOWN:
+                return
+            await self._watch(5.0)
+
+    async def _recover(self) -> None:
+        owner = self.owner
+        self.operations["last recovery"] += 1
+        if owner.ledger.has_all_bytes and not owner.has_destroyed_a_disk and not self.events["drive is lent"]:
+            raise AssertionError("every disk is back, but there is no leader")
+        for machine in owner.machines:
+            if await owner.health() is None:
+                await owner.recover(machine)
+
+    async def _unplug_twins(self) -> None:
+        with suppress(DFSError):
+            await self._watch(DEAD_AFTER)
+            if await self.owner.problems(ProblemKind.FORKED):
+                return
+            await self._check_no_step_back()
+            for machine in self.owner.machines:
+                if twins := machine.state.unused_twins() if machine.state else []:
+                    for twin in twins:
+                        del machine.drives[twin.path], machine.system.mounts[twin.path]
+                    machine.start()
 
     async def _complaint(self) -> str:
         """Why the cluster is not at rest, or ""."""
@@ -130,6 +199,11 @@ class Hunt:
         self._unplug_retired()
         if (health := await owner.health()) is None:
             return NO_LEADER
+        kinds = {problem.kind for problem in health.problems}
+        if ProblemKind.FORKED in kinds and not owner.ledger.is_whole:
+            return FORKED
+        if any(machine.state and machine.state.unused_twins() for machine in owner.machines):
+            return TWINS
         try:
             async with owner.client() as client:
                 nodes, seats = await client.operator.nodes(), await client.membership.members()
@@ -141,14 +215,16 @@ class Hunt:
                     return f"{node.name} does not leave"
         except DFSError as error:
             return error.message
-        allowed = frozenset() if owner.ledger.is_whole and len(owner.ledger.origins) < 2 else REPORTS
+        allowed = frozenset() if owner.ledger.is_whole else REPORTS
+        if ProblemKind.UNREADABLE in kinds and not owner.ledger.is_whole:
+            allowed |= LOSSES
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
         if problems := [each.summary for each in health.problems if each.kind not in allowed]:
             return " ".join(problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
-        if coding.waiting_bytes or coding.is_counting:
+        if (coding.waiting_bytes or coding.is_counting) and ProblemKind.UNREADABLE not in kinds:
             return f"files are not stored as is set: {coding.obstacle}"
         members, drives = seats.members, len(list(owner.drives()))
         voters = [disk_of(member.name) for member in members if member.voter and member.alive]
@@ -157,34 +233,11 @@ class Hunt:
             return f"the members are {[member.name for member in members]}"
         if drives > len(nodes) and not is_metadata_disk(disk_of(seats.leader or "")):
             return f"{seats.leader} leads, although there is a metadata disk"
-        return ""
-
-    def _check_histories(self, final: int, epochs: Collection[int]) -> None:
-        """:param epochs: those of which a member was left when the events ended."""
-        if final < max(epochs, default=0):
-            self.violations.append(f"the history {final} has won over the later {max(epochs)}")
-        for record in self.owner.records():
-            if record.member_number > STEPS:
-                self.violations.append(f"{record.name} has used up {record.member_number} names for its members")
-
-    def _check_set_aside(self, final: int, before: Mapping[Drive, Mapping[str, LogEnd]]) -> None:
-        """Each history that was given up has a folder that can be read, and no such folder changes.
-
-        :param before: the logs on each drive when the events ended.
-        """
-        after = {drive: drive.logs() for drive in before}
-        for drive, logs in before.items():
-            for name in logs.keys() - {METADATA}:
-                if after[drive].get(name) != logs[name]:
-                    self.violations.append(f"{name} on {drive.name} has changed or is gone")
-        kept = {epoch_of(end.term) for logs in after.values() for name, end in logs.items() if name != METADATA}
-        promised = self.owner.ledger.promised_until
-        for epoch in sorted({epoch_of(logs[METADATA].term) for logs in before.values() if METADATA in logs}):
-            if all(promised(each, epoch) < math.inf for each in (final, *kept)):
-                self.violations.append(f"nothing is kept of the history {epoch}")
+        return UNKNOWN if ProblemKind.UNKNOWN_REPLICAS in kinds else ""
 
 
-NO_LEADER = "there is no leader"
+NO_LEADER, FORKED = "there is no leader", "a fork is open"
+TWINS, UNKNOWN = "a disk is there twice", "some replicas are unknown"
 
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:

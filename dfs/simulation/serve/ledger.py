@@ -1,67 +1,81 @@
-"""Which acknowledged changes must be there in the end, after recoveries that may have given some up."""
+"""What was acknowledged, and what must follow from that when drives are copied, put back and lent.
+
+The ledger knows neither runs nor epochs.  Each change leaves a word of its own in the metadata, so a drive holds a
+change if that word is in one of its folders.
+"""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterator
+from collections.abc import Collection, Container, Iterator, Mapping
 
-from attrs import define, field, frozen
+from attrs import define, field
 
+from dfs.protocol.values import LOST
 
-@frozen
-class Acknowledged:
-    """The wall time at which a change was asked for, and the epoch that took it."""
+RENAMED = ".renamed"
 
-    time: float
-    epoch: int
+Found = Mapping[str, bytes | Exception]
+"""Every listed name, with what reading it gave."""
 
 
 @define
 class StoredFile:
-    """``stored`` and ``deleted`` are None unless that change was acknowledged."""
+    """:ivar file_id: 0 unless its upload was acknowledged.  The same holds for ``is_renamed`` and ``is_deleted``."""
 
     content: bytes
-    stored: Acknowledged | None = None
-    deleted: Acknowledged | None = None
+    file_id: int = 0
+    is_renamed: bool = False
+    is_deleted: bool = False
     may_be_deleted: bool = False
 
 
 @define
 class Ledger:
-    """:ivar origins: for each epoch, the one that it went on from, and until when it claims all of its changes.
-    :ivar is_whole: nobody has typed `--recover`, so no change at all may be missing.
+    """:ivar files: by the name of their upload.
+    :ivar is_whole: nobody has typed `--recover` or served a drive that was put back, so no change may be missing.
+    :ivar has_all_bytes: no drive was put back.
+    :ivar unsettled: changes after which a machine failed within a moment, so that no member may know them committed.
+    :ivar given_up: changes that were on the drives when the owner chose a state.
     """
 
     files: dict[str, StoredFile] = field(factory=dict)
-    origins: dict[int, tuple[int, float]] = field(factory=dict)
     is_whole: bool = True
+    has_all_bytes: bool = True
+    unsettled: set[str] = field(factory=set)
+    given_up: set[str] = field(factory=set)
 
-    def promised_until(self, final: int, epoch: int) -> float:
-        """Until when the history ``final`` has the changes of that epoch."""
-        until = math.inf
-        while final != epoch and not self.is_whole:
-            if final not in self.origins:
-                return -math.inf
-            final, claimed = self.origins[final]
-            until = min(until, claimed)
-        return until
+    def changes(self) -> list[str]:
+        """The words of the uploads and renames that were acknowledged, and that no delete has followed."""
+        kept = {name: file for name, file in self.files.items() if file.file_id and not file.may_be_deleted}
+        return [*kept, *(name + RENAMED for name, file in kept.items() if file.is_renamed)]
 
-    def violations(self, final: int, found: dict[str, bytes | Exception]) -> Iterator[str]:
-        """:param found: every listed name, with what reading it gave."""
+    def missing(self, names: Collection[str]) -> list[str]:
+        """The changes that a listing lacks."""
+        return [word for word in self.changes() if not any(word in name for name in names)]
 
-        def must_hold(change: Acknowledged | None) -> bool:
-            return change is not None and change.time < self.promised_until(final, change.epoch)
+    def silently_missing(self, names: Collection[str], held: Container[str]) -> list[str]:
+        """Those of them that the drives hold, and that the owner has not chosen against."""
+        return [word for word in self.missing(names) if word in held and word not in self.given_up | self.unsettled]
 
-        for name in found.keys() - self.files.keys():
-            yield f"{name} is listed, but nobody has stored it"
-        for name, file in self.files.items():
-            if name not in found:
-                if must_hold(file.stored) and not file.may_be_deleted:
-                    yield f"{name} is lost: {file.stored}, and the cluster is in epoch {final}"
-            elif must_hold(file.deleted):
-                yield f"{name} is back after it was deleted: {file.deleted}"
-            elif isinstance(content := found[name], Exception):
-                if not file.may_be_deleted:
-                    yield f"{name} cannot be read: {content}"
-            elif content != file.content:
-                yield f"{name} has other bytes than were stored"
+    def violations(self, found: Found, on_disk: Container[bytes]) -> Iterator[str]:
+        """Of a cluster at rest, with no fork open.
+
+        :param on_disk: the contents of which a whole copy lies on the drives.
+        """
+        for name, content in found.items():
+            file = next((file for own, file in self.files.items() if own in name), None)
+            if file is None:
+                yield from [] if name.startswith(LOST) else [f"{name} is listed, but nobody has stored it"]
+            elif file.is_deleted and self.is_whole:
+                yield f"{name} is back after it was deleted"
+            elif not isinstance(content, Exception):
+                yield from [] if content == file.content else [f"{name} has other bytes than were stored"]
+            elif self.has_all_bytes and not file.may_be_deleted:
+                yield f"{name} cannot be read: {content}"
+        for word in self.missing(found):
+            is_upload = word in self.files
+            if self.is_whole or (is_upload and (self.has_all_bytes or self.files[word].content in on_disk)):
+                yield f"{word} is lost"
+        ids = [file.file_id for file in self.files.values() if file.file_id]
+        if len(set(ids)) < len(ids):
+            yield "a file id was issued twice"

@@ -78,14 +78,19 @@ class ServedMachine:
 
     # ---- the process
 
-    def start(self, recover: bool = False, is_new: bool = False, invitation: Login | None = None) -> None:
-        """`dfs serve --existing`, or without that flag for a new machine.  One that runs is killed first."""
+    def start(
+        self, recover: bool = False, is_new: bool = False, invitation: Login | None = None, base: str = ""
+    ) -> None:
+        """`dfs serve --existing`, or without that flag for a new machine.  One that runs is killed first.
+
+        :param base: of --from.
+        """
         self.kill()
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
         metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
         paths = tuple(self.data_paths)
-        options = ServeOptions(paths, name=self.name, store="memory", metadata=metadata, peers=self.peers)
+        options = ServeOptions(paths, name=self.name, store="memory", metadata=metadata, peers=self.peers, base=base)
         self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]

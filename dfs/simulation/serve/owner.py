@@ -2,36 +2,48 @@
 
 from __future__ import annotations
 
-import math
-import re
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from datetime import datetime
 from string import ascii_lowercase
 
+from attrs import frozen
 from twisted.internet.defer import Deferred
 
 from dfs.client.admin.invitations import make_invitation
+from dfs.client.admin.rebuild import Rebuild, Settings
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
+from dfs.client.health.answer import Problem
 from dfs.client.logins import Login
-from dfs.protocol.messages import NodeChange
+from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import NodeState
-from dfs.raft.survivor import epoch_of
-from dfs.runtime.local_cluster import DISK_FILE, disk_of
+from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA, disk_of
 from dfs.serve.record import DiskRecord, decode
 from dfs.simulation.cluster.disk_view import peek, write_file
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.ledger import Acknowledged, Ledger, StoredFile
+from dfs.simulation.serve.ledger import RENAMED, Ledger, StoredFile
 from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import World
 
 PATIENCE = 5.0
-SLACK = 10.0
-"""Seconds before the survivor's last write from which on changes may be missing: the message says "about"."""
+SETTLED = 1.5
+"""Seconds after which each member has recorded that a change is committed."""
 
-RECOVERED = re.compile(r"the cluster goes on from the metadata on (/mnt/\d+).* last wrote at ([-\d]+ [:\d]+)")
+OUTCOMES = (
+    "the cluster goes on from", "the cluster keeps", "the cluster serves", "the metadata is restored", "no backup of",
+    "the tables on",
+)  # fmt: skip
+"""How the last sentence of a recovery begins."""
+
+
+@frozen
+class Image:
+    """A snapshot of drives, and of the machines' memories."""
+
+    drives: Mapping[Drive, SimulatedDisk]
+    memories: Mapping[ServedMachine, Mapping[str, str]]
 
 
 def record_of(drive: Drive) -> DiskRecord | None:
@@ -41,10 +53,15 @@ def record_of(drive: Drive) -> DiskRecord | None:
     return None
 
 
+def _is_outcome(sentence: str) -> bool:
+    return sentence.startswith(OUTCOMES)
+
+
 class Owner:
     def __init__(self, world: World) -> None:
         self.world, self.ledger = world, Ledger()
         self.machines: list[ServedMachine] = []
+        self.images: list[Image] = []
         self.has_destroyed_a_disk = False
         self._host = world.host("owner")
         self._login: Login | None = None
@@ -60,9 +77,6 @@ class Owner:
         done: Deferred[None] = Deferred()
         self.world.clock.callLater(seconds, done.callback, None)
         await done
-        for state in (machine.state for machine in self.machines if machine.state):
-            if state.notes.continues is not None:
-                self.ledger.origins[state.notes.epoch] = state.notes.continues, math.inf
 
     async def until(self, condition: Callable[[], object], timeout: float) -> bool:
         end = self.world.clock.now + timeout
@@ -89,36 +103,64 @@ class Owner:
                 return health if health.is_serving else None
         return None
 
-    async def epoch(self, client: Client) -> int:
-        return epoch_of((await client.membership.members()).term)
+    async def problems(self, kind: ProblemKind) -> list[Problem]:
+        health = await self.health()
+        return [problem for problem in health.problems if problem.kind is kind] if health else []
 
     # ---- files
 
     async def store(self, at: ServedMachine, content: bytes) -> bool:
         """Returns whether it was acknowledged."""
-        name = f"files/{len(self.ledger.files)}"
+        name = f"files/{len(self.ledger.files):02}"
         self.ledger.files[name] = file = StoredFile(content)
         write_file(self._host.disk, path := f"/{name}", content)
         with suppress(DFSError):
             async with self.client(at) as client:
-                epoch = await self.epoch(client)
-                await client.upload(path, name)
-                file.stored = await self._acknowledged(client, epoch)
-                return True
-        return False
+                file.file_id = (await client.upload(path, name)).file_id
+            await self._settle(name)
+        return bool(file.file_id)
+
+    async def rename(self, at: ServedMachine, name: str) -> None:
+        """A change that no chunk knows of."""
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                await client.rename(name, name + RENAMED)
+            self.ledger.files[name].is_renamed = True
+            await self._settle(name + RENAMED)
 
     async def delete(self, at: ServedMachine, name: str) -> None:
         with suppress(DFSError):
             async with self.client(at) as client:
-                epoch, file = await self.epoch(client), self.ledger.files[name]
+                file = self.ledger.files[name]
                 file.may_be_deleted = True
                 await client.delete(name)
-                file.deleted = await self._acknowledged(client, epoch)
+                file.is_deleted = True
 
-    async def _acknowledged(self, client: Client, epoch: int) -> Acknowledged | None:
-        """None if it is not known which history took the change."""
-        time = self._host.wall_time()
-        return Acknowledged(time, epoch) if self.ledger.is_whole or await self.epoch(client) == epoch else None
+    async def _settle(self, change: str) -> None:
+        """Only where drives are put back, because elsewhere a fault right after a change must lose nothing."""
+        if self.images:
+            states = [machine.state for machine in self.machines]
+            await self.sleep(SETTLED)
+            if states != [machine.state for machine in self.machines]:
+                self.ledger.unsettled.add(change)
+
+    def held(self, drives: Iterable[Drive]) -> set[str]:
+        """The changes that the metadata on these drives holds."""
+        words = [word.encode() for word in self.ledger.changes()]
+        return {word.decode() for drive in drives for word in drive.holds(METADATA, words)}
+
+    def mounted(self) -> list[Drive]:
+        return [drive for machine, path, drive in self.drives() if machine.is_mounted(path)]
+
+    def on_disk(self, drives: Iterable[Drive]) -> set[bytes]:
+        """The contents of which these drives have a whole copy."""
+        contents = [file.content for file in self.ledger.files.values()]
+        return {content for drive in drives for content in drive.holds(CHUNKS, contents)}
+
+    async def names(self) -> list[str]:
+        """Raises DFSError."""
+        async with self.client() as client:
+            return [info.name async for info in client.list("")]
 
     async def read_all(self, client: Client) -> dict[str, bytes | Exception]:
         found: dict[str, bytes | Exception] = {}
@@ -146,24 +188,75 @@ class Owner:
         if any(map(record_of, machine.drives.values())):
             self.machines.append(machine)
 
-    async def recover(self, machine: ServedMachine) -> None:
-        """`dfs serve --recover`, and the plain command if that is refused."""
-        records = {path: record_of(drive) for path, drive in machine.drives.items()}
-        was_whole, self.ledger.is_whole = self.ledger.is_whole, False
-        told, refusals = len(machine.told), len(machine.refusals)
-
-        def answer() -> re.Match[str] | None:
-            return next(filter(None, map(RECOVERED.match, machine.told[told:])), None)
-
-        machine.start(recover=True)
-        await self.until(lambda: answer() or machine.state is None, 60.0)
-        if (said := answer()) and machine.state and (record := records[said[1]]):
-            written = datetime.fromisoformat(said[2]).timestamp() - SLACK
-            until = math.inf if "It has every change" in said.string else written
-            self.ledger.origins[machine.state.notes.epoch] = record.member_epoch, until
-        elif len(machine.refusals) > refusals:
-            self.ledger.is_whole = was_whole
+    async def recover(self, machine: ServedMachine, base: str = "") -> None:
+        """`dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command follows."""
+        ledger, told, refusals = self.ledger, len(machine.told), len(machine.refusals)
+        own = [drive for path, drive in machine.drives.items() if machine.is_mounted(path)]
+        was_whole, ledger.is_whole, held = ledger.is_whole, False, self.held(self.mounted() if base else own)
+        machine.start(recover=True, base=base)
+        await self.until(lambda: any(map(_is_outcome, machine.told[told:])) or machine.state is None, 120.0)
+        if len(machine.refusals) == refusals:
+            with suppress(DFSError):
+                async with self.client(machine) as client:
+                    held &= {*ledger.missing([info.name async for info in client.list("")])}
+            ledger.given_up |= held
+        else:
+            ledger.is_whole = was_whole and "the recovery failed" not in machine.refusals[-1]
             machine.start()
+
+    async def choose(self, other_side: bool) -> bool:
+        """Type one of the commands that the problem of a fork shows.  Returns whether there was such a problem."""
+        forks = await self.problems(ProblemKind.FORKED)
+        steps = [step for fork in forks for step in fork.advice if step.commands and "--recover" in step.commands[0]]
+        if not steps:
+            return False
+        step = steps[-1 if other_side else 0]
+        base = step.commands[0][step.commands[0].index("--from") + 1]
+        named = [each for each in self.machines if f" on {each.name}" in step.text or each.host.ip in step.text]
+        await self.recover((named or self.machines)[0], base)
+        return True
+
+    async def rebuild(self) -> None:
+        """`dfs rebuild`.  Raises DFSError."""
+        state = next(machine.state for machine in self.machines if machine.state)
+        async with self.client() as client:
+            addresses = tuple(node.address for node in await client.operator.nodes() if node.state is NodeState.ALIVE)
+        settings = Settings(state.key, state.addresses, addresses, False, True, PATIENCE)
+        await Rebuild(self._host.runtime, settings, lambda finding: None).run()
+
+    # ---- the past
+
+    def take_image(self) -> Image:
+        drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
+        self.images.append(Image(drives, {machine: dict(machine.system.memory) for machine in self.machines}))
+        return self.images[-1]
+
+    def put_back(self, image: Image, machine: ServedMachine, paths: Iterable[str], with_memory: bool) -> None:
+        """The machine is off afterwards."""
+        machine.cut_power()
+        self.world.note(f"put back {machine.name}: {paths}, {'with' if with_memory else 'without'} its memory")
+        for path in paths:
+            machine.drives[path].put_back(image.drives[machine.drives[path]])
+            machine.mount(path)
+        if with_memory:
+            machine.system.memory = dict(image.memories[machine])
+        self.ledger.is_whole = self.ledger.has_all_bytes = False
+
+    async def lend(self, machine: ServedMachine, path: str, clock_error: float = 0.0, content: bytes = b"") -> None:
+        """Another machine reads this drive with `--recover`, and stores the content if there is any."""
+        machine.system.mounts.pop(path, None)
+        laptop = ServedMachine(self.world, f"laptop{next(self._names)}")
+        laptop.drives[path], laptop.host.wall_offset = machine.drives[path], clock_error
+        laptop.mount(path)
+        laptop.start(recover=True)
+        await self.until(lambda: laptop.is_announced or laptop.state is None, 120.0)
+        if content and laptop.state is not None:
+            await self.store(laptop, content)
+        laptop.cut_power()
+        self.ledger.is_whole = False
+        machine.defects += laptop.defects
+
+    # ---- disks that leave
 
     async def retire(self, name: str, timeout: float) -> bool:
         """The requests of `dfs retire`.  Returns whether the disk is gone; else it is kept.  Raises DFSError."""

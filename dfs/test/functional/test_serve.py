@@ -190,12 +190,11 @@ class MoreTests(TrafficCase):
         for disk in (one, two):
             os.rename(f"{disk}-lost", disk)
         self.until(lambda: len(self.seats()) == 3, "three members")
-        self.assertTrue(Path(one, "metadata.before-recovery").is_dir())
-        self.until(lambda: f"{one}/metadata.before-recovery holds" in str(self.status()), "the report of that folder")
+        self.until(lambda: not [*Path(self.folder).glob("*/metadata.*")], "the end of folders with nothing new")
         self.assertEqual(self.dfs("cat", "notes/b"), "later")
 
     def test_two_recoveries(self):
-        """Each of two disks was once the survivor.  When both are back, the later history is served, the other kept."""
+        """Each of two disks was once the survivor.  When both are back, status shows the fork and its commands."""
         disks = self.disks("one", "two")
         self.serve(1, disks).stop()
         for survivor, lost in (disks, disks[::-1]):
@@ -206,12 +205,14 @@ class MoreTests(TrafficCase):
             self.dfs("put", "--replication", "1", "-", f"only-on-{Path(survivor).name}", data=b"text")
             served.stop()
             os.rename(f"{lost}-lost", lost)
-        served = self.serve(1, disks)
-        (aside,) = self.until(lambda: list(Path(self.folder).glob("**/metadata.before-recovery")), "the other history")
-        self.assertEqual((aside.parent.name, self.dfs("cat", "only-on-two")), ("one", "text"))
-        name = b"only-on-one"
-        self.assertTrue(any(name in log.read_bytes() for log in aside.glob("raft/log-*")))
-        self.assertIn(f"the metadata on {aside.parent} is no longer used", served.errors)
+        self.serve(1, disks)
+        aside = f"{disks[0]}/metadata.before-recovery"
+        self.until(lambda: f"--from {aside}" in self.run_dfs("status", "--dir", self.dir).stdout.decode(), "the fork")
+        self.assertEqual(self.dfs("ls").split(), ["only-on-two"])
+        done = self.run_dfs("serve", "--recover", "--from", f"{disks[1]}/metadata", *disks)
+        self.assertIn(b"1 under their names, and 0 under lost+found/", done.stderr)
+        self.assertEqual(self.dfs("ls").split(), ["only-on-one", "only-on-two"])
+        self.assertEqual(self.dfs("cat", "only-on-one"), "text")
 
     def test_lost_machine_returns(self):
         """A machine that had the majority and was given up follows the survivor when it returns after all."""

@@ -112,7 +112,7 @@ class PowerCutTests(PackedCase):
         async def put_three(store: ChunkStore) -> object:
             return await store.put_small([small(file_id, 5000) for file_id in (1, 2, 3)])
 
-        self.each_cut(put_three, check, fresh=True, seeds=20)
+        self.each_cut(put_three, check, fresh=True, seeds=50)
         self.assertTrue(any(len(set(each)) == 2 for each in seen), seen)
 
     def test_medium(self) -> None:

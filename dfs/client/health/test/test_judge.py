@@ -496,9 +496,7 @@ class AdviceTests(SynchronousTestCase):
             health, layout = judge(given), given.layout
             said = [health.verdict, health.problems, health.advice, unreachable(health, "").problems]
             text = repr([*said, metadata_sentence(layout), limits_of_promise([scheme], layout)])
-            text = text.replace(
-                "restored the backup, `dfs rebuild", ""
-            )  # it follows --recover, for a disk that returns
+            text = text.replace("`--recover`, `dfs rebuild", "")  # for a disk that returns later
             self.assertNotRegex(text, "dfs.{1,4}cluster|twistd|systemd|rebuild")
 
     def test_retire_only_when_safe(self):

@@ -133,7 +133,7 @@ class GuardTests(SynchronousTestCase):
         """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
-        cluster |= {m.GetTrends, m.GetSafety, m.GetSpace}
+        cluster |= {m.GetTrends, m.GetSafety, m.GetSpace, m.GetLineage}
         cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors}  # the lists are cut down to what the user may list
         own = {m.GetAccess, m.GetTicket, m.GetTemporaryKey}
         self.assertEqual(self.allowed(self.user().login), {m.Echo, m.ReportCorrupt, *own, *cluster})

@@ -12,7 +12,8 @@ A file that was recovered, in part or whole, and then deleted is remembered for 
 bring it back with a second run (S36).  Of what this namespace issued since, it knows best itself.
 
 A rebuild also completes tables that came from a backup (dfs.metaserver.restored_folder).  It leaves the files alone
-that the backup knew of, and a newer file takes its name from one of those.
+that the backup knew of, and a newer file takes its name from one of those.  If the owner has chosen against the side
+that those files are of, it is a *merge*, and they take no name from another file.
 """
 
 from __future__ import annotations
@@ -22,12 +23,14 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
-from dfs.metaserver.apply.files import commit, extents, feed, files, mirrors, names
+from dfs.metaserver.apply.files import commit, extents, feed, files, mirrors, names, ranges
 from dfs.metaserver.apply.files.uploads import LEAP, RECOVERED, check_shape
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.clock import EARLIEST_MS
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord
+from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Head, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.protocol.messages import (
@@ -41,39 +44,60 @@ from dfs.protocol.messages import (
     RecoverRecipe,
 )
 from dfs.protocol.redundancy import is_piece_of, is_shard, piece_length
-from dfs.protocol.values import ANYTHING, LOST, NO_DIGEST, check_name, check_properties
+from dfs.protocol.values import ANYTHING, HISTORY_SHIFT, LOST, NO_DIGEST, check_name, check_properties
 
 NOBODY = Operation(bytes(16), 0, 0)
 
 
 def begin(state: Transaction, command: BeginRebuild) -> Changed:
-    """Begin a rebuild, before anything has been issued.  Repeating it changes nothing."""
-    if state.get(schema.REBUILD) is not None:
+    """Begin a rebuild, before anything has been issued or for the files of a fork.  It may be repeated."""
+    head, former = state.head, state.get(schema.REBUILD)
+    if former is not None and not command.known_below:
         return Changed(0)
-    head = state.head
-    if head.file_counter or head.files or head.uploads or head.garbage or head.chunks:
+    has_issued = head.generation % (1 << HISTORY_SHIFT) if head.changes else head.file_counter  # a run skips ids
+    is_in_use = has_issued or head.files or head.uploads or head.garbage or head.chunks
+    if is_in_use and not command.known_below:
         raise Forbidden(
             "this metadata has files of its own: nothing is rebuilt into it",
             hint="a rebuild wants metadata nodes that were started with empty folders",
         )
-    file_id, generation = command.file_id + LEAP, command.generation + LEAP
+    issued = (_last_id(head), head.generation) if is_in_use else (0, 0)
+    file_id, generation = max(command.file_id, issued[0]) + LEAP, command.generation + LEAP
     if not command.file_id or not command.generation or max(file_id, generation) >= 1 << 64:
         raise BadRequest("a rebuild begins above a file id and a generation that a chunk server holds")
-    state.put(schema.REBUILD, RebuildRecord(file_id, generation))
+    generation = max(generation, issued[1])
+    record = RebuildRecord(file_id, generation)
+    if is_in_use:
+        keeps_redundancy = former is not None and former.keeps_redundancy
+        record = RebuildRecord(file_id, generation, command.known_below, 0, keeps_redundancy, *unknown_ids(former))
+    state.put(schema.REBUILD, record)
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)
     head.generation = generation
     return Changed(1)
 
 
+def unknown_ids(former: RebuildRecord | None) -> tuple[int, int]:
+    """The ids whose files all earlier rebuilds may have missed.  One range covers them."""
+    if former is None:
+        return 0, 0
+    first = min(former.known_below, former.unknown_from) if former.unknown_below else former.known_below
+    return first, former.file_id + 1
+
+
+def _last_id(head: Head) -> int:
+    return head.incarnation << 48 | max(head.file_counter, head.reserved)
+
+
 MOST_SKIPPED = 1 << 38
 
 
-def draw_skip(entropy: Callable[[int], bytes], epoch: int) -> SkipIds:
+def draw_skip(entropy: Callable[[int], bytes], wall_time: float) -> SkipIds:
     """
     A SkipIds command with a random count, which the proposer draws.  The 48 bits of the counter last for a thousand of
     these.
     """
-    return SkipIds(int.from_bytes(entropy(5), "big") >> 2, epoch)
+    seconds = int(wall_time) - EARLIEST_MS // 1000  # so that the positions of feeds stay exact for JSON readers
+    return SkipIds(int.from_bytes(entropy(5), "big") >> 2, seconds if 0 < seconds < 1 << 32 else 1)
 
 
 def skip_ids(state: Transaction, command: SkipIds) -> Changed:
@@ -81,8 +105,8 @@ def skip_ids(state: Transaction, command: SkipIds) -> Changed:
     head = state.head
     head.file_counter = max(head.file_counter, head.reserved) + LEAP + min(command.further, MOST_SKIPPED)
     head.generation += LEAP
-    if command.epoch:
-        feed.skip_positions(state, command.epoch)
+    if command.seconds:
+        feed.skip_positions(state, command.seconds)
         mirrors.stop_all(state)
     return Changed(1)
 
@@ -90,8 +114,8 @@ def skip_ids(state: Transaction, command: SkipIds) -> Changed:
 def recover(state: Transaction, command: RecoverFile) -> Changed:
     """How many chunks of the part were not recorded before; the last part counts the name as well."""
     rebuild = _begun(state)
-    file_id, head = command.file_id, state.head
-    if rebuild.file_id < file_id <= head.incarnation << 48 | max(head.file_counter, head.reserved):
+    file_id = command.file_id
+    if rebuild.file_id < file_id <= _last_id(state.head) or (rebuild.is_merge and _is_ours(state, file_id)):
         return Changed(0)
     if rebuild.knew(file_id) and not command.is_backup:
         return Changed(0)
@@ -105,6 +129,8 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
         return Changed(0)
     if not command.is_backup:
         _check_free(state, command.name, file_id)
+    if rebuild.is_merge and ranges.unused(state, file_id) is ranges.Unused.PENDING:  # the other side has used it
+        ranges.use(state, file_id, ranges.generation_of(state, file_id))
     upload, new = _put_chunks(state, command)
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
@@ -114,11 +140,19 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     return Changed(new + 1)
 
 
+def _is_ours(state: Transaction, file_id: int) -> bool:
+    """Whether the bytes are of an upload of this side that is under way or given up, or of a file that has ended."""
+    upload = state.upload(file_id)
+    if (upload is not None and upload.epoch != RECOVERED) or state.garbage(file_id) is not None:
+        return True
+    return file_id > lineage.read(state).skipped_to and ranges.unused(state, file_id) is not None
+
+
 def _check_free(state: Transaction, name: str, file_id: int) -> None:
     """Raises FileExists, unless nothing has the name but an older file that had it in the backup."""
     if (there := state.named_file(name)) is not None:
         rebuild = _begun(state)
-        if not rebuild.known_below or there[0] > file_id or there[1].since > rebuild.stamp:
+        if not rebuild.known_below or rebuild.is_merge or there[0] > file_id or there[1].since > rebuild.stamp:
             raise FileExists(f"{quoted(name)} belongs to another file")
 
 

@@ -44,12 +44,12 @@ def trim(state: Transaction, folder: str, limit: int) -> None:
         state.put_folder(folder, record)
 
 
-def skip_positions(state: Transaction, epoch: int) -> None:
+def skip_positions(state: Transaction, seconds: int) -> None:
     """Entries may have been lost, and their stamps are issued again.  Readers' positions go on above all of those.
 
-    An epoch counts the seconds of the wall clock, and stamps run no faster.  If that clock is plainly wrong, the
-    positions leap instead."""
+    Stamps run no faster than the ``seconds`` of the wall clock.  If that clock is plainly wrong, the positions leap
+    instead."""
     head, stamp = state.head, present_stamp(state.head)
-    present, wanted = stamp + head.position_offset, epoch * 1_000_000
+    present, wanted = stamp + head.position_offset, seconds * 1_000_000
     head.first_position = max(stamp, min(wanted if wanted > present else present + LEAP, MOST_POSITION))
     head.position_offset = head.first_position - stamp

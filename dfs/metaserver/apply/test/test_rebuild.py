@@ -157,7 +157,7 @@ class RecoverTests(SynchronousTestCase):
         page = Inventory(NodeNumber(self.node), b"i" * 16, 9, bytes(12), b"\xff" * 12, (good, bad))
         found = inventories.compare(self.store, page)
         self.assertEqual([(each.index, each.replicas[0].number) for each in found.found], [(0, 4)])
-        self.assertEqual((found.missing, found.future), ((), 0))
+        self.assertEqual(found.missing, ())
 
     def test_replicas_of_an_older_history(self) -> None:
         """The committed bytes count whichever history issued them; others of that history are left alone (S16)."""

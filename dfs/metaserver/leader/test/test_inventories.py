@@ -53,11 +53,6 @@ class AskTests(TurnsCase):
         self.now += EVERY
         self.assertTrue(self.ask(1))
 
-    def test_nobody_deletes_where_metadata_is_old(self) -> None:
-        """S16: once a node holds what was never issued, no node may delete."""
-        self.turns.is_behind = True
-        self.assertFalse(any(map(self.turns.may_delete, NODES)))
-
     def test_connection_broke(self) -> None:
         """S15: a node that registers again while its inventory is under way is asked again at once, and once.
 

@@ -274,20 +274,23 @@ class HealthTests(SynchronousTestCase):
         self.assertRegex(" ".join(cluster.status().alarms), "no record of; they are kept, and take space$")
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
 
-    def test_replicas_from_the_future_stop_deletion(self) -> None:
-        """S16: where a node holds what this history never issued, metadata was put back: an alarm tells it, and from
-        then on nothing is deleted anywhere."""
+    def test_later_position_stops_deletion(self) -> None:
+        """S16: where a node has seen changes that the metadata lacks, an alarm tells it, and nothing is deleted
+        anywhere until the owner has chosen."""
         cluster = self.cluster(3)
-        file = cluster.store("a")
-        machine = cluster.leader().server._machine
-        assert machine is not None
-        chunk = cluster.chunks[0]
-        later = m.HeldReplica(file.file_id, 9, Generation(machine.head.generation + 1), 10, bytes(32), 3)
-        cluster.world.run_until(_page(cluster, chunk.name, 0, (later,)))
+        cluster.store("a")
+        cluster.world.run(3.0)
+        served, chunk = cluster.done(m.GetLineage(), m.LineageReport).lineage, cluster.chunks[0]
+        chunk.position = evolve(served, changes=served.changes + 5)
+        chunk.node = NodeNumber(0)  # so it registers again
+        cluster.world.run(3.0)
         cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo)
         cluster.world.run(10.0)
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
-        self.assertIn("restored from an older state", " ".join(cluster.status().alarms))
+        self.assertIn(f"{chunk.name} knows of changes that the served state lacks", " ".join(cluster.status().alarms))
+        cluster.done(m.EndForks(cluster.done(m.GetLineage(), m.LineageReport).open_forks), m.Done)
+        cluster.world.run(10.0)
+        self.assertEqual((len(self.jobs(cluster, m.JobKind.DELETE)) > 0, cluster.status().alarms), (True, ()))
         self.flushLoggedErrors()
 
     def test_no_deletion_before_the_inventory(self) -> None:

@@ -181,7 +181,7 @@ class InventoryTests(SynchronousTestCase):
     def test_all_is_well(self) -> None:
         """What is held as recorded makes no difference."""
         found = self.compare(3, *(self.held(index, index + 1) for index in range(3)))
-        self.assertEqual(found, inventories.Differences((), (), 0, 0, (), None))
+        self.assertEqual(found, inventories.Differences((), (), 0, (), None))
 
     def test_missing(self) -> None:
         """What is recorded and not held is missing, but only if its number is at or below the inventory's (S06)."""
@@ -196,17 +196,16 @@ class InventoryTests(SynchronousTestCase):
         self.assertEqual(found.found, ())
 
     def test_of_another_history(self) -> None:
-        """S16: what another history stored under a file id of ours is unknown, garbage or not; what ours never issued
-        shows that it was put back."""
+        """S16: what another history stored under a file id of ours is unknown, garbage or not."""
         issued = self.bench.machine.head.generation
         foreign = self.held(0, 9, (5 << HISTORY_SHIFT) + 1)
         found = self.compare(0, foreign, self.held(0, 9, issued + 1))
-        self.assertEqual((found.unknown, found.future), (1, 1))
+        self.assertEqual(found.unknown, 1)
         self.bench.do(AbortUpload(self.bench.operation(), self.granted.file_id, 1))
         found = inventories.compare(
             self.bench.machine.store, Inventory(NodeNumber(2), b"", 0, b"", schema.LAST_PLACE, (foreign,))
         )
-        self.assertEqual((found.found, found.unknown, found.future), ((), 1, 0))
+        self.assertEqual((found.found, found.unknown), ((), 1))
 
     def test_found(self) -> None:
         """What is held, matches and is not recorded is added; it may then be recorded (S03)."""

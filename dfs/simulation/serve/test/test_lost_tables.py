@@ -27,7 +27,7 @@ class LostTablesTests(ServeCase):
             self.do(self.owner.add_machine(count))
             self.wait()
         self.ask(lambda client: client.backups.make())
-        self.ask(lambda client: client.rename("files/0", "files/renamed"))
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
         self.write_segments()
         return self.nas
 

@@ -55,7 +55,7 @@ class PeerTests(SynchronousTestCase):
             async with self.owner.client(first) as client:
                 return sorted(node.name for node in await client.operator.nodes()), await self.owner.read_all(client)
 
-        self.assertEqual(self.do(look()), (["pod-0-2", "pod-1-1", "pod-2-1"], {"files/0": b"text"}))
+        self.assertEqual(self.do(look()), (["pod-0-2", "pod-1-1", "pod-2-1"], {"files/00": b"text"}))
 
     def test_ready_after_lost_volume(self):
         """A rolling update stops the next pod once this one is ready, so its lost member must be replaced by then."""

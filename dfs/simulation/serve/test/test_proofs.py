@@ -13,7 +13,7 @@ class ProofTests(ServeCase):
         files, found = self.machine(1).drives[ONE].files, []
         for path in paths(files, f"{ROOT}/chunks/segments"):
             files.flip_bits(path, peek(files, path).index(b"content"), hidden=True)
-        self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content"})
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
         self.ask(lambda client: client.check("files/", found.append, deep=True))
         self.assertIn(Damage.CORRUPT, [each.damage for each in found])
 

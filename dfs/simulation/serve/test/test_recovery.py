@@ -1,5 +1,8 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
+import re
+from datetime import datetime
+
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -14,9 +17,9 @@ from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import recover, restore
+from dfs.serve import recover, restore, survivors
 from dfs.serve.contents import SET_ASIDE
-from dfs.serve.disk import Disk
+from dfs.serve.disk import HANGS_AFTER
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
@@ -72,7 +75,7 @@ class ServeCase(SynchronousTestCase):
         machine.cut_power()
         machine.system.mounts.clear()
         if is_reinstalled:
-            machine.system.epochs.clear()
+            machine.system.memory.clear()
         for path in paths:
             machine.mount(path)
         machine.start()
@@ -148,14 +151,14 @@ class RecoveryTests(ServeCase):
 
     def test_power_cut_while_it_goes_on(self):
         """The log has its new name, and the record does not.  The next start finishes that, also alone (S69)."""
-        nas, go_on_alone = self.machine(2), recover.go_on_alone
+        nas, go_on_alone = self.machine(2), survivors.go_on_alone
 
         def cut_short(*arguments):
             epoch = go_on_alone(*arguments)
             nas.drives[ONE].files.crash_at(1)
             return epoch
 
-        patch = self.patch(recover, "go_on_alone", cut_short)
+        patch = self.patch(survivors, "go_on_alone", cut_short)
         nas.pull(TWO)
         self.wait()
         patch.restore()
@@ -225,16 +228,16 @@ class RecoveryTests(ServeCase):
         nas = self.recovered_on_the_third()
         self.boot(nas, ONE, TWO)
         self.assertFalse(self.is_serving())
-        self.assertIn("they hold an old state. Mount /mnt/3;", nas.told[-1])
+        self.assertRegex(nas.told[-1], "they hold an old state. .*--read-only.* Mount /mnt/3;")
         self.finish()
-        self.assertEqual(self.kept(nas), [ONE, TWO])
+        self.assertEqual(self.kept(nas), [])
 
     def test_survivor_is_lost_after_all(self):
         """`--recover` goes back to the old majority, and says that changes are missing (S70)."""
         nas = self.recovered_on_the_third()
         self.boot(nas, ONE, TWO)
         self.recover(nas)
-        self.assertIn("Changes from about then on are missing", "".join(nas.told))
+        self.assertIn("Other changes from then on may be missing", "".join(nas.told))
         self.store()
         self.finish()
         self.assertIn(THREE, self.kept(nas))
@@ -246,9 +249,7 @@ class RecoveryTests(ServeCase):
         self.assertTrue(self.is_serving())
         self.finish()
         self.assertEqual([record_of(drive).member_number for drive in nas.drives.values()], [2, 2, 2])
-        problems = self.do(self.owner.health()).problems
-        reported = [each.subject for each in problems if each.kind is ProblemKind.METADATA_SET_ASIDE]
-        self.assertEqual(reported, [f"{nas.host.ip}:{path}/{SET_ASIDE}" for path in (ONE, TWO)])
+        self.assertEqual((self.kept(nas), self.hunt.operations["fork"]), ([], 0))
 
     def test_members_are_only_unmounted(self):
         """No backup is restored while a named folder may hold a member, because it would win over that member (S70)."""
@@ -279,30 +280,29 @@ class RecoveryTests(ServeCase):
         self.boot(nas, *(path for path in nas.drives if path != late))
         nas.mount(late)
         self.wait()
-        self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content", "files/01": b"content"})
         self.assertEqual(unfinished(), [])
 
     def test_time_of_the_last_change(self):
         """A member that has been away for long does not give the time of its new start (S71)."""
         nas = self.machine(3)
         nas.pull(THREE)
-        self.wait()
-        self.store()
+        pulled = nas.host.wall_time()
         self.wait()
         self.boot(nas, THREE)
         self.recover(nas)
-        self.finish()
+        said = datetime.fromisoformat(re.search(r"last wrote at ([-\d]+ [:\d]+)", "".join(nas.told))[1])
+        self.assertApproximates(said.timestamp(), pulled, 2.0)
 
     def test_two_recoveries(self):
-        """Each disk goes on without the other.  They share no epoch and no id, and the later one wins (S70)."""
-        nas, epochs, ids = self.machine(2), [], set()
+        """Each disk goes on without the other.  They share no id, and the one that serves goes on serving (S70)."""
+        nas, ids = self.machine(2), set()
         for path in (ONE, TWO):
             self.boot(nas, path, is_reinstalled=True)
             self.recover(nas)
             ids.add(self.store() >> 20)
-            epochs.append(nas.state.notes.epoch)
         self.finish()
-        self.assertEqual((epochs[0] < epochs[1], len(ids), self.kept(nas)), (True, 2, [ONE]))
+        self.assertEqual((len(ids), self.kept(nas), self.hunt.operations["fork"]), (2, [ONE], 1))
 
     def test_disks_return_while_it_recovers(self):
         """Their new members get the ports of the old ones, which the survivor still tries to reach (S70)."""
@@ -312,105 +312,60 @@ class RecoveryTests(ServeCase):
         self.finish()
         self.assertEqual([record_of(drive).member_number for drive in nas.drives.values()], [2, 2, 2])
 
-    def failed_on_the_third(self, has_changed_log=False):
-        """Then the other two have taken a file."""
-        nas, go_on_alone = self.machine(3), recover.go_on_alone
+    def failed_on_the_third(self, step):
+        """The step of `restore` fails."""
+        nas = self.machine(3)
         self.boot(nas, THREE)
 
         def fail(*arguments):
-            if has_changed_log:
-                go_on_alone(*arguments)
             raise DiskError(THREE, "Input/output error")
 
-        patch = self.patch(recover, "go_on_alone", fail)
+        patch = self.patch(restore, step, fail)
         self.do(self.owner.recover(nas))
         patch.restore()
         self.assertIn("the recovery failed", nas.refusals[-1])
-        self.boot(nas, ONE, TWO)
-        self.store()
         return nas
 
     def test_failed_recovery_and_the_majority_returns(self):
-        """The owner was told that it failed, so it does not win over what the other members have taken since (S70)."""
-        nas = self.failed_on_the_third()
-        self.boot(nas, ONE, TWO, THREE)
-        self.finish()
-        self.assertEqual(nas.state.notes.epoch, 0)
-
-    def test_power_cut_in_a_recovery_by_hand(self):
-        """The next start finishes it, once no leader has appeared (S70)."""
-        nas, go_on_alone = self.machine(3), recover.go_on_alone
-        self.boot(nas, THREE)
-
-        def cut_short(*arguments):
-            epoch = go_on_alone(*arguments)
-            nas.drives[THREE].files.crash_at(1)
-            return epoch
-
-        patch = self.patch(recover, "go_on_alone", cut_short)
-        self.do(self.owner.recover(nas))
-        patch.restore()
-        self.boot(nas, THREE)
-        self.assertIn("an interrupted recovery is finished", "".join(nas.told))
+        """The owner was told that it failed, so it does not win over what the other members take later (S70)."""
+        nas = self.failed_on_the_third("install")
+        self.boot(nas, ONE, TWO)
         self.store()
+        self.boot(nas, ONE, TWO, THREE, is_reinstalled=True)
+        self.owner.ledger.is_whole = True
         self.finish()
+        self.assertEqual((nas.state.notes.epoch, self.kept(nas)), (0, []))
 
-    def test_failed_recovery_and_its_disk_starts_first(self):
-        """The other members may have gone on, so no start finishes it.  `--recover` does, also beside one of them."""
-        nas = self.failed_on_the_third()
-        self.boot(nas, THREE)
+    def test_failed_recovery_is_repeated(self):
+        """Its base is set aside by then, and the new member is not in place.  The next one finds that base (S70)."""
+        nas = self.failed_on_the_third("install")
         self.assertFalse(self.is_serving())
-        self.assertIn("a recovery on /mnt/3 was interrupted", nas.told[-1])
-        self.boot(nas, ONE, THREE)
         self.recover(nas)
-        self.assertEqual(len(self.ask(self.owner.read_all)), 2)
-        self.finish()
+        self.assertIn(f"goes on from the metadata on /mnt/3/{SET_ASIDE}", "".join(nas.told))
+        self.assertEqual((self.ask(self.owner.read_all), self.kept(nas)), ({"files/00": b"content"}, []))
 
     def test_second_recovery_beside_the_majority(self):
-        """The entries that a failed recovery has written do not outweigh members that can go on (S70)."""
-        nas = self.failed_on_the_third(has_changed_log=True)
+        """A recovery that has failed does not outweigh members that can go on (S70)."""
+        nas = self.failed_on_the_third("_write_progress")
+        self.boot(nas, ONE, TWO)
+        self.store()
         nas.kill()
         nas.mount(THREE)
         self.recover(nas)
         self.assertEqual(len(self.ask(self.owner.read_all)), 2)
-        self.assertEqual(nas.refusals[-1], "the cluster needs no recovery: 2 of 3 members are there")
+        self.assertEqual(nas.refusals[-1], "the cluster needs no recovery: 3 of 3 members are there")
         self.finish()
 
-    def test_second_recovery_beside_a_later_member(self):
-        """Nor do they outweigh one member that has more changes.  Its history is the later one, whatever the clock
-        says (S70)."""
-        nas = self.failed_on_the_third(has_changed_log=True)
-        failed = record_of(nas.drives[THREE]).recovery.epoch
-        nas.host.wall_offset = -3600.0
-        self.boot(nas, ONE, THREE)
-        self.recover(nas)
-        self.assertEqual(len(self.ask(self.owner.read_all)), 2)
-        self.assertGreater(nas.state.notes.epoch, failed)
-
-    def killed_once_it_counts(self, nas, path):
-        """`--recover` is killed as soon as that disk has the new history."""
-        nas.start(recover=True)
-        self.world.run_until(lambda: record_of(nas.drives[path]).notes.epoch, 60.0)
-        nas.kill()
-
-    def test_killed_recovery_and_the_majority_returns(self):
-        """The survivor will win, so the old members take no change meanwhile (S70)."""
+    def test_recovery_without_a_change_and_the_majority_returns(self):
+        """It has nothing that they lack, so they go on, and nothing of it is kept (S70)."""
         nas = self.machine(3)
         self.boot(nas, THREE)
-        self.killed_once_it_counts(nas, THREE)
+        self.recover(nas)
         self.boot(nas, ONE, TWO)
-        self.assertFalse(self.is_serving())
-
-    def test_killed_restore_and_the_majority_returns(self):
-        """The same holds for members on disks that a restore has gone without (S70)."""
-        nas = self.machine(4)
-        drives = dict(nas.drives)
-        nas.drives = {"/mnt/4": drives["/mnt/4"]}
-        self.boot(nas, "/mnt/4")
-        self.killed_once_it_counts(nas, "/mnt/4")
-        nas.drives = drives
-        self.boot(nas, ONE, TWO, THREE)
-        self.assertFalse(self.is_serving())
+        self.store()
+        self.owner.ledger.is_whole = True
+        self.finish()
+        self.assertEqual((nas.state.notes.epoch, self.kept(nas)), (0, []))
 
     def damaged(self, *paths):
         """A stopped machine with a backup and short logs, on which the tables of these disks have failed."""
@@ -431,7 +386,7 @@ class RecoveryTests(ServeCase):
         self.boot(nas, ONE, TWO, THREE)
         self.assertFalse(self.is_serving())
         self.recover(nas)
-        self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content", "files/01": b"content"})
         self.assertEqual(self.kept(nas), [ONE, TWO, THREE])
 
     def test_slow_start_finds_no_tables(self):
@@ -455,7 +410,7 @@ class RecoveryTests(ServeCase):
         for number in range(40):
             self.ask(lambda client, number=number: client.folders.set_quota("files/", (1 << 30) + number))
         self.ask(lambda client: client.backups.make())
-        self.ask(lambda client: client.rename("files/0", "files/renamed"))
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
         self.wait(5.0)
         nas.kill()
         for path in paths:
@@ -510,10 +465,13 @@ class RecoveryTests(ServeCase):
         nas = self.machine(3)
         self.boot(nas, THREE)
         nas.start(recover=True)
-        lane = nas.state.disks[2].lane
-        run = lane.run
-        lane.run = lambda work, *arguments: Deferred() if work is recover.go_on_alone else run(work, *arguments)
-        self.wait(recover.TIMEOUT + 30.0)
+
+        async def hang(*arguments):
+            nas.state.disks[2].lane.run = lambda *work: Deferred()
+            await Deferred()
+
+        self.patch(restore, "prepare", hang)
+        self.wait(survivors.TIMEOUT + HANGS_AFTER)
         self.assertEqual(nas.refusals, ["the recovery failed: /mnt/3 does not answer"])
 
     def test_lost_delete(self):
@@ -524,11 +482,12 @@ class RecoveryTests(ServeCase):
         self.wait()
 
         def held():
-            return {node.name: node.chunks for node in self.ask(lambda client: client.operator.nodes())}["nasa-4"]
+            chunks = {node.name: node.chunks for node in self.ask(lambda client: client.operator.nodes())}["nasa-4"]
+            return chunks - self.ask(lambda client: client.backups.state()).count
 
         before = held()
         nas.pull(THREE)
-        self.ask(lambda client: client.delete("files/1"))
+        self.ask(lambda client: client.delete("files/01"))
         self.ask(lambda client: client.history.empty_trash())
         self.wait(DEAD_AFTER / 2)
         nas.pull(ONE)
@@ -621,20 +580,7 @@ class RecoveryTests(ServeCase):
         nas.pull(ONE)
         self.wait()
         self.store()
-        self.assertEqual(self.watch(position)[0], ["files/1"])
-
-    def test_set_aside_folder_is_checked(self):
-        """The simulator notices a folder that is set aside without its log (S71)."""
-        clear = Disk._clear_member
-
-        def spoil(disk, folder, record):
-            folder.files.remove_tree(f"{folder.root}/{METADATA}/raft")
-            clear(disk, folder, record)
-
-        self.recovered_on_the_third()
-        self.patch(Disk, "_clear_member", spoil)
-        self.do(self.hunt.finish())
-        self.assertEqual(self.hunt.violations, ["nothing is kept of the history 0"])
+        self.assertEqual(self.watch(position)[0], ["files/01"])
 
     def test_wrong_clock(self):
         """The cluster reports it, and the simulator takes that for right."""

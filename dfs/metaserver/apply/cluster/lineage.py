@@ -1,0 +1,76 @@
+"""The rules of runs and forks; see dfs.protocol.lineage."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import BeginRun
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Head, LineageRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
+from dfs.protocol.messages import EndForks, ReportWitness
+from dfs.protocol.messages.forks import MAX_FORKS, with_room_for, with_witness
+from dfs.raft.survivor import epoch_of
+
+SKIP = 1 << 30
+"""A run skips up to so many file ids.  The 48 bits of the counter last for half a million runs."""
+
+
+def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: int) -> BeginRun:
+    return BeginRun(int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % SKIP)
+
+
+def lineage_of(head: Head, runs: tuple[Run, ...]) -> Lineage:
+    """:param runs: may be of a later moment than the head."""
+    while runs and runs[-1].index > head.index:
+        runs = runs[:-1]
+    if not head.changes:
+        return without_runs(epoch_of(head.term), head.index)
+    return Lineage(runs, head.index, head.changes, head.changed_ms)
+
+
+def with_run(lineage: Lineage, command: BeginRun, index: int) -> Lineage:
+    run = Run(command.id, index, lineage.changes, command.time_ms, command.wall_ms, command.first_id)
+    return evolve(lineage, runs=(*lineage.runs, run)[-MAX_RUNS:], index=index)
+
+
+def read(state: Transaction) -> LineageRecord:
+    return state.get(schema.LINEAGE) or LineageRecord()
+
+
+def begin_run(state: Transaction, command: BeginRun) -> Changed:
+    """The tables may have been put back to an earlier state, after which ids were issued.  So each run but the first
+    skips some, and chance decides how many."""
+    head, record = state.head, read(state)
+    lineage = with_run(lineage_of(head, record.runs), command, state.index)
+    if record.runs or head.file_counter:
+        head.file_counter = max(head.file_counter, head.reserved) + command.skipped % SKIP
+    head.changes = max(1, lineage.changes)
+    skipped_to = head.incarnation << 48 | head.file_counter
+    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skipped_to=skipped_to))
+    return Changed(1)
+
+
+def note_witness(state: Transaction, command: ReportWitness) -> Changed:
+    record = read(state)
+    witness = evolve(command.witness, lineage=command.witness.lineage.tail(), is_given_up=False)
+    forks = with_witness(record.forks, lineage_of(state.head, record.runs), witness)
+    state.put(schema.LINEAGE, evolve(record, forks=forks))
+    return Changed(int(forks != record.forks))
+
+
+def end_forks(state: Transaction, command: EndForks) -> Changed:
+    """A fork that has appeared or grown since the owner looked stays open."""
+    record = read(state)
+    forks, served = record.forks, lineage_of(state.head, record.runs)
+    for each in command.forks:
+        ended = evolve(each, lineage=each.lineage.tail(), is_given_up=True)
+        if not contains(served, each.lineage) and not any(fork.settles(each) for fork in forks):
+            forks = with_room_for(tuple(fork for fork in forks if not ended.settles(fork)), ended)
+    overruled = record.overruled if command.overruled is None else (*record.overruled, command.overruled)
+    state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:]))
+    return Changed(int(forks != record.forks))

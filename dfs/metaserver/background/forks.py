@@ -1,0 +1,66 @@
+"""A leader begins its run, opens a fork for each member that has parted with changes, and tells the owner of forks."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.cluster import lineage
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.walks import first_unfinished
+from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage, parting
+from dfs.protocol.messages import Fork, ProblemKind
+
+
+async def begin_run(leader: Leader) -> None:
+    """Once for each start of the server, because its folder can only be put back while it is stopped."""
+    services = leader.services
+    if not services.descent.has_begun_run and leader.feature_level.has(LINEAGE_LEVEL):
+        first_id = await services.database.look(_first_id)
+        command = lineage.draw(services.runtime.entropy, leader.now_ms(), services.wall_ms(), first_id)
+        await services.database.propose(command, Changed)
+        services.descent.has_begun_run = True
+
+
+def _first_id(store: IKeyValueStore) -> int:
+    """Tables that have issued no id may be those of a rebuild, and then the other side has ids of any size."""
+    head = queries.head(store)
+    return first_unfinished(store) if head is not None and head.file_counter else 1
+
+
+async def round(leader: Leader) -> bool:
+    services = leader.services
+    await begin_run(leader)
+    for name, theirs in list(services.descent.parted.items()):
+        await leader.note_witness(Fork(theirs, name, has_member=True))
+        if name not in services.members:
+            services.descent.parted.pop(name, None)
+    if leader.active:
+        shown = max(services.machine.open_forks, key=lambda fork: fork.weight, default=None)
+        alarms = {} if shown is None else {shown.where: sentence(services.machine.lineage, shown)}
+        services.alarms.replace(ProblemKind.FORKED, alarms)
+    return False
+
+
+def sentence(served: Lineage, fork: Fork) -> str:
+    """When the sides parted, and what each has."""
+    parted, witness = parting(served, fork.lineage), fork.where or "A machine's memory"
+    what = f"{witness} {'holds' if fork.has_member else 'knows of'} changes that the served state lacks"
+    if not parted.changes:
+        return f"the cluster's history has forked: {what}{_time(', the last at', fork.lineage.changed_at)}"
+    return (
+        f"the cluster's history has forked{_time(' at', parted.wall_ms)}: {what}. Since then that side has made "
+        f"{_changes(fork.lineage, parted.changes)}, and the served one {_changes(served, parted.changes)}"
+    )
+
+
+def _changes(side: Lineage, shared: int) -> str:
+    if (own := side.changes - shared) < 1:
+        return "none"
+    return f"{own:,} change{'s' * (own > 1)}{_time(' until', side.changed_at)}"
+
+
+def _time(words: str, wall_ms: int) -> str:
+    return f"{words} {datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}" if wall_ms else ""

@@ -1,0 +1,92 @@
+"""Keeps members apart that have applied different entries, as after a disk was put back to a snapshot.
+
+Raft assumes that no member forgets.  If a majority does, it goes on from its older state.  It would then overwrite a
+member that knows more, or be overwritten by it.  So a member tells its lineage before its first message of Raft on a
+connection, and again after each election and each new run.  Messages of a member with which it has parted are dropped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from weakref import WeakKeyDictionary
+
+from dfs.codec.compile import Codec, Malformed
+from dfs.codec.fields import U64
+from dfs.codec.record import record
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.interfaces import IConnection
+from dfs.protocol.limits import MAX_META_MEMBERS
+from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage, Run, have_parted
+from dfs.raft.node import RaftNode
+
+MARK = b"\xff"
+"""Where a message of Raft has its version."""
+
+
+@record
+class Announcement:
+    """:ivar last_index: of its log.  The ``lineage`` ends with what it has applied."""
+
+    lineage: Lineage
+    term: U64
+    leads: bool
+    last_index: U64
+
+
+_CODEC = Codec(Announcement, 1)
+
+
+class Descent:
+    """:param lineage: of this member's tables; ``last_run`` is its last run, which is quicker to get.
+
+    :ivar parted: the lineages of the members whose last message was dropped, by name.
+    :ivar has_begun_run: this server has, since its start.
+    """
+
+    def __init__(self, raft: RaftNode, lineage: Callable[[], Lineage], last_run: Callable[[], Run | None]) -> None:
+        self._raft, self._lineage, self._last_run = raft, lineage, last_run
+        self._told: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
+        self._heard: WeakKeyDictionary[IConnection, Lineage] = WeakKeyDictionary()
+        self.parted: dict[str, Lineage] = {}
+        self.has_begun_run = False
+
+    def announce(self, connection: IConnection) -> bool:
+        """Call it before each message.  Returns whether that may be sent."""
+        standing = self._raft.term_and_lead, self._last_run()
+        if self._told.get(connection) != standing and connection.peer.level >= LINEAGE_LEVEL:
+            status = self._raft.status()
+            told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
+            if not connection.send(MARK + _CODEC.encode(told)):
+                return False
+            self._told[connection] = standing
+        return True
+
+    def admits(self, connection: IConnection, payload: bytes) -> bool:
+        """Whether Raft gets this message.  Raises BadRequest."""
+        name, is_announcement = connection.peer.name, payload.startswith(MARK)
+        if is_announcement:
+            self._hear(connection, payload)
+        theirs = self._heard.get(connection)
+        if theirs is None:
+            return bool(connection.peer.level < LINEAGE_LEVEL)
+        if theirs.has_runs and theirs.runs[-1] != self._last_run() and have_parted(self._lineage(), theirs):
+            if name in self.parted or len(self.parted) < MAX_META_MEMBERS:
+                self.parted[name] = theirs
+            self.announce(connection)
+            return False
+        self.parted.pop(name, None)
+        return not is_announcement
+
+    def _hear(self, connection: IConnection, payload: bytes) -> None:
+        try:
+            told = _CODEC.decode(payload, len(MARK))
+        except Malformed as error:
+            raise BadRequest(f"the lineage of {connection.peer.name} is malformed: {error}") from error
+        status = self._raft.status()
+        is_short = told.leads and told.term >= status.term and told.last_index < status.commit_index
+        if is_short and not have_parted(self._lineage(), told.lineage):
+            self._heard.pop(connection, None)
+            connection.close()  # it has forgotten entries and will soon begin a run, or else this was only late
+        else:
+            self._heard[connection] = told.lineage
+            self._raft.member_ends_at(connection.peer.name, told.last_index)

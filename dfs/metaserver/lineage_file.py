@@ -1,0 +1,116 @@
+"""The lineage of a member that does not run, without opening its tables.
+
+Each sync of the tables leaves their lineage in the file `lineage`, and the log has the entries that came after it.
+Everything here blocks.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+
+from attrs import evolve, frozen
+from twisted.logger import Logger
+
+from dfs.codec.compile import Malformed
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk
+from dfs.metaserver.apply.cluster.lineage import with_run
+from dfs.metaserver.apply.commands import BeginRun
+from dfs.metaserver.apply.table import NotUnderstood, decode_command, is_change
+from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, without_runs
+from dfs.raft.errors import RaftError, StorageCorrupt
+from dfs.raft.messages import Entry, EntryKind
+from dfs.raft.storage.mirrored_record import MirroredRecord, peek
+from dfs.raft.survivor import LogEnd, end_of, entries_after, epoch_of, has_log, open_log
+
+_log = Logger()
+
+NAME = "lineage"
+KIND = 5
+
+
+@frozen
+class MemberLineage:
+    """:ivar committed: up to the last entry that it knows to be committed.  It may lack the last second before a crash.
+    :ivar logged: up to the end of its log.  No majority lacks an acknowledged change there.
+    :ivar end: of its log; None if that was not read.
+    """
+
+    committed: Lineage
+    logged: Lineage
+    end: LogEnd | None = None
+
+    def acknowledged(self, epoch: int | None) -> Lineage:
+        """What a cluster of that epoch must contain, for this member to be of no further use.
+
+        The end of its log counts only if a recovery has gone on from a minority, which may lack that end.  Otherwise it
+        would have reached the cluster, had it been committed."""
+        is_doubtful = self.end is not None and self.end.epoch != epoch and len(self.end.configuration.voters) > 2
+        return self.logged if is_doubtful else self.committed
+
+
+NOTHING = MemberLineage(Lineage(), Lineage())
+
+
+def read_file(disk: IDisk, folder: str) -> Lineage | None:
+    """None if it is missing or damaged.  This writes nothing."""
+    with suppress(Malformed):
+        if payload := peek(disk, f"{folder}/{NAME}", KIND):
+            return LINEAGE_CODEC.decode(payload)
+    return None
+
+
+def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
+    """Tables that are filled anew do not set it back.  After a failure it is old, and :func:`read_member` sees that."""
+    path, payload, former = f"{folder}/{NAME}", LINEAGE_CODEC.encode(lineage.tail()), read_file(disk, folder)
+    if former is not None and former.index >= lineage.index:
+        return
+    try:
+        try:
+            with closing(MirroredRecord.open(disk, path, KIND)) as record:
+                record.write(payload)
+        except (NotFound, StorageCorrupt):
+            MirroredRecord.create(disk, path, KIND, payload).close()
+            disk.sync_folder(folder)
+    except DiskError as error:
+        _log.warn("the lineage of the tables could not be recorded: {error}", error=error)
+
+
+def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
+    """None if it cannot be known, as in a folder that a release before 0.5.0 has left.
+
+    A log that is damaged is of no use to anybody, so the file alone counts then."""
+    lineage = read_file(disk, folder)
+    try:
+        if lineage is None and not has_log(disk, f"{folder}/raft") and not disk.exists(f"{folder}/tables/STORE"):
+            return NOTHING
+        with closing(open_log(disk, f"{folder}/raft")) as log:
+            committed = logged = lineage or Lineage()
+            if log.base.index > logged.index:
+                return None
+            for entry in entries_after(log, logged.index):
+                logged = _after(logged, entry)
+                committed = logged if entry.index <= log.commit_index else committed
+            end = end_of(log)
+            return MemberLineage(logged if end.configuration.voters == (log.identity.node,) else committed, logged, end)
+    except StorageCorrupt:
+        return MemberLineage(lineage, lineage) if lineage else None
+    except (RaftError, DiskError, NotUnderstood):
+        return None
+
+
+def _after(lineage: Lineage, entry: Entry) -> Lineage:
+    """What MetadataMachine makes of the entry."""
+    if entry.kind is EntryKind.CONFIGURATION:
+        return lineage
+    time_ms, command = 0, None
+    if entry.payload:
+        with suppress(Malformed):
+            time_ms, command = decode_command(entry.payload)
+    if isinstance(command, BeginRun):
+        return with_run(lineage, command, entry.index)
+    if not lineage.has_runs:
+        return without_runs(epoch_of(entry.term), entry.index)
+    if command is not None and is_change(command):
+        return Lineage(lineage.runs, entry.index, lineage.changes + 1, time_ms)
+    return evolve(lineage, index=entry.index)

@@ -1,0 +1,64 @@
+"""Requests about the lineage and its forks; see dfs.protocol.messages.forks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.protocol import messages as m
+from dfs.protocol.limits import MAX_META_MEMBERS
+from dfs.raft.interfaces import RaftStatus
+
+RIVALS_LAST = 20.0  # seconds; a machine that follows other members asks more often
+
+
+class ForkRequests:
+    """
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    :param leader: the same, or None.
+    """
+
+    def __init__(
+        self,
+        services: Services,
+        leading: Callable[[], Leader],
+        leader: Callable[[], Leader | None],
+        raft: Callable[[], RaftStatus],
+    ) -> None:
+        self._services, self._leading, self._leader, self._raft = services, leading, leader, raft
+        self._rivals: tuple[float, tuple[str, ...]] = 0.0, ()
+
+    async def lineage(self, request: m.GetLineage, user: m.User) -> m.LineageReport:
+        services, leader = self._services, self._leading() if request.of_leader else self._leader()
+        now, machine, members = services.seconds(), services.machine, services.members
+        led_ms = int(1000 * (now - leader.began)) if leader is not None and leader.loaded else None
+        report = m.LineageReport(services.config.node, self._raft().term, machine.lineage, led_ms)
+        if not user.admin:
+            return report
+        if not set(request.rivals) <= set(members.values()):
+            self._rivals = now + RIVALS_LAST, request.rivals
+        parted = tuple(services.descent.parted)
+        rivals = [members[name] for name in parted if name in members]
+        rivals += self._rivals[1] if now < self._rivals[0] else ()
+        return evolve(
+            report,
+            forks=machine.lineage_record.forks,
+            overruled=machine.lineage_record.overruled,
+            members=tuple(m.MetaMember(name, address) for name, address in members.items()),
+            parted=parted,
+            rivals=tuple(dict.fromkeys(rivals))[:MAX_META_MEMBERS],
+        )
+
+    async def witness(self, request: m.ReportWitness) -> m.Done:
+        await self._leading().note_witness(request.witness)
+        return m.Done()
+
+    async def end(self, request: m.EndForks) -> m.Done:
+        leader = self._leading()
+        await self._services.database.propose(request, Changed)
+        await leader.run("forks")
+        return m.Done()

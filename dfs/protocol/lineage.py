@@ -1,0 +1,150 @@
+"""Whether one state of the metadata descends from another (doc/adr/lineage.md).  Pure.
+
+A server that leads for the first time since its start begins a *run*, which gets a random id.  So two copies of a state
+that both go on never share a run again, whatever their clocks, terms and counters say.  A *change* is a command that a
+client asked for.  Only changes count: a side that has merely run has nothing to lose.
+"""
+
+from __future__ import annotations
+
+import enum
+from bisect import bisect_left
+from typing import Annotated
+
+from attrs import evolve
+
+from dfs.codec.compile import Codec
+from dfs.codec.fields import U64, AtMost
+from dfs.codec.record import record
+
+LINEAGE_LEVEL = 7
+MAX_RUNS = 512
+"""The tables keep so many.  A state that is older than all of them counts as forked."""
+
+WITNESS_RUNS, POSITION_RUNS = 80, 8
+"""How many a member's file keeps, and how many a position."""
+
+
+class Order(enum.Enum):
+    """How another state relates to ours."""
+
+    CONTAINED = "ours has all its changes"
+    AHEAD = "it has all our changes, and more"
+    FORKED = "each has changes that the other lacks"
+
+
+@record
+class Run:
+    """:ivar index: of its first log entry.  The run at 0 stands for all that a cluster did before it kept runs.  Its id
+        is the cluster's epoch, and each of its entries counts as a change.
+    :ivar changes: how many came before it.
+    :ivar time_ms: the cluster time of its beginning.  ``wall_ms`` is the wall time, which is only shown.
+    :ivar first_id: every file with a lower id was committed or had ended before it.
+    """
+
+    id: U64
+    index: U64 = 0
+    changes: U64 = 0
+    time_ms: U64 = 0
+    wall_ms: U64 = 0
+    first_id: U64 = 1
+
+
+@record
+class Lineage:
+    """The latest runs of a state, the oldest first, and how far the last one has come.
+
+    :ivar changed_ms: the cluster time of its last change.
+    """
+
+    runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
+    index: U64 = 0
+    changes: U64 = 0
+    changed_ms: U64 = 0
+
+    @property
+    def has_runs(self) -> bool:
+        """False until all members of its cluster have had LINEAGE_LEVEL."""
+        return bool(self.runs and self.runs[-1].index)
+
+    @property
+    def changed_at(self) -> int:
+        """The wall time of its last change in ms, or 0 if that is not known."""
+        runs = self.position().runs
+        return _wall_ms(runs[-1], self.changed_ms) if runs else 0
+
+    def tail(self, count: int = WITNESS_RUNS) -> Lineage:
+        return evolve(self, runs=self.runs[-count:])
+
+    def position(self) -> Lineage:
+        """The little that a witness keeps: it ends with the last change."""
+        end = max(1, bisect_left(self.runs, self.changes, key=lambda run: run.changes))
+        return Lineage(self.runs[max(0, end - POSITION_RUNS) : end], 0, self.changes, self.changed_ms)
+
+
+LINEAGE_CODEC: Codec[Lineage] = Codec(Lineage, 1)
+"""For the files of witnesses."""
+
+
+def without_runs(epoch: int, index: int) -> Lineage:
+    """The lineage of a state whose cluster keeps no runs yet."""
+    return Lineage((Run(epoch),), index, index)
+
+
+@record
+class Parting:
+    """Where two states have parted.
+
+    :ivar changes: how many they share; 0 if they list no common run.
+    :ivar wall_ms: 0 if it is not known.
+    :ivar first_id: the other state has no file with a lower id that ours has never had.
+    """
+
+    changes: int = 0
+    wall_ms: int = 0
+    first_id: int = 1
+
+
+def parting(ours: Lineage, theirs: Lineage) -> Parting:
+    places = {run: at for at, run in enumerate(theirs.runs)}
+    for at in reversed(range(len(ours.runs))):
+        if (run := ours.runs[at]) in places:
+            changes, time_ms = min(_end(ours, at), _end(theirs, places[run]))
+            return Parting(changes, _wall_ms(run, time_ms), ours.runs[at : at + 2][-1].first_id)
+    return Parting()
+
+
+def compare(ours: Lineage, theirs: Lineage) -> Order:
+    """Only a state that is CONTAINED may be replaced by ours, and only one that is AHEAD may replace ours."""
+    shared = parting(ours, theirs).changes
+    if theirs.changes <= shared:
+        return Order.CONTAINED
+    return Order.AHEAD if ours.changes <= shared else Order.FORKED
+
+
+def contains(ours: Lineage, theirs: Lineage) -> bool:
+    return compare(ours, theirs) is Order.CONTAINED
+
+
+def is_prefix(earlier: Lineage, later: Lineage) -> bool:
+    """Whether the log of ``later`` goes on from that of ``earlier``, also in the entries that are no changes."""
+    if not earlier.runs or earlier.runs[-1] not in later.runs:
+        return False
+    following = later.runs[later.runs.index(earlier.runs[-1]) + 1 :]
+    return earlier.index < following[0].index if following else earlier.index <= later.index
+
+
+def have_parted(one: Lineage, other: Lineage) -> bool:
+    """Whether two members have applied different entries, so that Raft cannot bring them together."""
+    return one.has_runs and other.has_runs and not is_prefix(one, other) and not is_prefix(other, one)
+
+
+def _end(lineage: Lineage, at: int) -> tuple[int, int]:
+    """The changes and the cluster time at the end of one of its runs."""
+    if following := lineage.runs[at + 1 : at + 2]:
+        return following[0].changes, following[0].time_ms
+    return lineage.changes, lineage.changed_ms
+
+
+def _wall_ms(run: Run, time_ms: int) -> int:
+    return run.wall_ms and run.wall_ms + max(0, time_ms - run.time_ms)

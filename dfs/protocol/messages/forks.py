@@ -1,0 +1,123 @@
+"""The lineage of the metadata, and states that have changes which it lacks (doc/adr/lineage.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.limits import MAX_META_MEMBERS
+from dfs.protocol.lineage import Lineage, Order, compare, contains
+from dfs.protocol.messages.members import MetaMember
+from dfs.protocol.values import Address, NodeName
+
+MAX_FORKS = 16
+MAX_WHERE = 1024
+
+Addresses = Annotated[tuple[Address, ...], AtMost(MAX_META_MEMBERS)]
+
+
+@record
+class Fork:
+    """A state with changes that the cluster lacks.  While one is open, the cluster erases nothing.
+
+    :ivar where: its witness: HOST:PATH, or the name of a server; "" for the memory of a machine.
+    :ivar has_member: that is a member's folder, from which the cluster could go on.  Other witnesses have a position.
+    :ivar is_given_up: the owner has chosen against it, so it is not open.
+    """
+
+    lineage: Lineage
+    where: Annotated[str, Text(MAX_WHERE)]
+    has_member: bool = False
+    is_given_up: bool = False
+
+    @property
+    def weight(self) -> tuple[bool, int, bool]:
+        """Of several witnesses of one side, the owner is shown the one with the most."""
+        return self.has_member, self.lineage.changes, "/" in self.where
+
+    def settles(self, witness: Fork) -> bool:
+        """Whether the choice against this fork holds for that witness too.  The positions of one side differ a little
+        from disk to disk, so it holds for all of them that end in a run of this one."""
+        if witness.has_member:
+            return self.is_given_up and self.has_member and contains(self.lineage, witness.lineage)
+        return self.is_given_up and self.covers(witness.lineage)
+
+    def covers(self, position: Lineage) -> bool:
+        """Whether that is a position of this side."""
+        is_in_a_run = all(run in self.lineage.runs for run in position.position().runs[-1:])
+        return is_in_a_run or (not self.is_given_up and contains(position, self.lineage))
+
+
+Forks = Annotated[tuple[Fork, ...], AtMost(MAX_FORKS)]
+Epochs = Annotated[tuple[U64, ...], AtMost(MAX_FORKS)]
+
+
+def with_witness(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tuple[Fork, ...]:
+    """The forks once this witness is known.  Each side has one open fork at most."""
+    if contains(served, witness.lineage) or any(fork.settles(witness) for fork in forks):
+        return forks
+    for at, fork in enumerate(forks):
+        if not fork.is_given_up and compare(fork.lineage, witness.lineage) is not Order.FORKED:
+            return (*forks[:at], max(fork, witness, key=lambda each: each.weight), *forks[at + 1 :])
+    return with_room_for(forks, witness)
+
+
+def with_room_for(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
+    """The oldest one that was given up makes room.  If all are open, the new one is left out."""
+    oldest = next((fork for fork in forks if fork.is_given_up), None) if len(forks) == MAX_FORKS else None
+    return (*(fork for fork in forks if fork is not oldest), new)[:MAX_FORKS]
+
+
+@record
+class GetLineage:
+    """Any member answers, unless ``of_leader``.
+
+    :ivar rivals: the members that the asker's machine follows, if the answerer may belong to another side.
+    """
+
+    of_leader: bool = True
+    rivals: Addresses = ()
+
+
+@record
+class LineageReport:
+    """What a member has applied.  Only an admin is told the fields from ``forks`` on.
+
+    :ivar led_ms: for how long it has led; None unless it serves as the leader.
+    :ivar overruled: the epochs of the sides that the owner has chosen against.
+    :ivar parted: the members with which it has parted.
+    :ivar rivals: addresses at which members of another side may answer.
+    """
+
+    node: NodeName
+    term: U64
+    lineage: Lineage
+    led_ms: U64 | None = None
+    forks: Forks = ()
+    overruled: Epochs = ()
+    members: Annotated[tuple[MetaMember, ...], AtMost(MAX_META_MEMBERS)] = ()
+    parted: Annotated[tuple[NodeName, ...], AtMost(MAX_META_MEMBERS)] = ()
+    rivals: Addresses = ()
+
+    @property
+    def open_forks(self) -> tuple[Fork, ...]:
+        return tuple(fork for fork in self.forks if not fork.is_given_up)
+
+
+@record
+class ReportWitness:
+    """Open a fork, unless the cluster has all changes of this state or knows of it."""
+
+    witness: Fork
+
+
+@record
+class EndForks:
+    """The owner has chosen the served state, and the files of these sides were added to it.  This counts as a change.
+
+    :ivar overruled: the epoch of the side that was served before.  If it still runs elsewhere, it has to follow.
+    """
+
+    forks: Forks
+    overruled: U64 | None = None

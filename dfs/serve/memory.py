@@ -1,0 +1,89 @@
+"""What a machine remembers of the state that it has served.
+
+It is kept on none of the disks, so it shows when they have all been put back.  It may be lost, and no start needs it.
+Each entry names the disks' paths, because a copy that was served at another path says nothing about the originals.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from contextlib import suppress
+
+from attrs import evolve, frozen
+
+from dfs.codec.compile import Malformed
+from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
+from dfs.runtime.interfaces import Runtime
+from dfs.serve.system import ISystem
+
+MAX_ENTRIES = 8
+WRITE_INTERVAL = 60.0  # seconds; the system's disk may be a memory card
+
+
+@frozen
+class Served:
+    epoch: int
+    position: Lineage
+    paths: tuple[str, ...]
+
+
+class Memory:
+    """:ivar latest: of these disks.  It may not be written yet.
+    :ivar served_from: the paths that it had at the start.
+    """
+
+    def __init__(self, system: ISystem, runtime: Runtime) -> None:
+        self.latest: Served | None = None
+        self.served_from: tuple[str, ...] = ()
+        self._system, self._runtime, self._cluster = system, runtime, ""
+        self._written: Served | None = None
+        self._next_write = 0.0
+
+    @property
+    def epoch(self) -> int | None:
+        return self.latest.epoch if self.latest else None
+
+    @property
+    def position(self) -> Lineage:
+        return self.latest.position if self.latest else Lineage()
+
+    async def recall(self, cluster: str, named: Collection[str], former: Collection[str]) -> None:
+        """Take up the latest entry of these disks.  It follows them to the paths at which they are now.
+
+        :param former: the paths that their notes have.
+        """
+        self._cluster, paths = cluster, {*named, *former}
+        entries = await self._runtime.threads.run(self._read)
+        found = next((each for each in entries if not paths.isdisjoint(each.paths)), None)
+        self.latest = found and evolve(found, paths=tuple(sorted({*found.paths, *named})))
+        self.served_from = found.paths if found else ()
+        self._written = entries[0] if entries else None
+
+    async def remember(self, cluster: str, epoch: int, lineage: Lineage, paths: Collection[str]) -> None:
+        """Further changes within one run are written at intervals."""
+        self._cluster = cluster
+        self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)))
+        written = self._written
+        is_alike = written is not None and evolve(written, position=latest.position) == latest
+        if not (is_alike and written and written.position.runs == latest.position.runs) or self._is_due():
+            await self.write()
+
+    def _is_due(self) -> bool:
+        return bool(self._runtime.reactor.seconds() >= self._next_write)
+
+    async def write(self) -> None:
+        if self.latest is not None and self.latest != self._written:
+            self._written, self._next_write = self.latest, self._runtime.reactor.seconds() + WRITE_INTERVAL
+            await self._runtime.threads.run(self._write, self.latest)
+
+    def _read(self) -> list[Served]:
+        with suppress(ValueError, TypeError, Malformed):
+            rows = json.loads(self._system.recall(self._cluster))
+            return [Served(epoch, LINEAGE_CODEC.decode(bytes.fromhex(at)), tuple(paths)) for epoch, at, paths in rows]
+        return []
+
+    def _write(self, latest: Served) -> None:
+        entries = [latest, *(each for each in self._read() if not set(each.paths) <= set(latest.paths))]
+        rows = [(each.epoch, LINEAGE_CODEC.encode(each.position).hex(), each.paths) for each in entries[:MAX_ENTRIES]]
+        self._system.remember(self._cluster, json.dumps(rows))

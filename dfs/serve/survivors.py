@@ -1,0 +1,151 @@
+"""This machine's members while they are stopped, and how one of a pair goes on by itself.
+
+That loses no change, so its log is continued where it lies.  A `--recover` may, and is :mod:`dfs.serve.recover`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+
+from attrs import evolve, frozen
+
+from dfs.client.concurrency import pause
+from dfs.disk.errors import DiskError
+from dfs.metaserver.damaged_tables import has_tables, was_damaged
+from dfs.metaserver.lineage_file import MemberLineage, read_member
+from dfs.raft.errors import RaftError
+from dfs.raft.survivor import LogEnd, go_on_alone, log_end, next_epoch
+from dfs.runtime.address import Address
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import METADATA, disk_of, member_name
+from dfs.runtime.timeout import deadline
+from dfs.serve.disk import Disk
+from dfs.serve.machine import Machine
+from dfs.serve.precedence import lacks
+from dfs.serve.record import Recovery
+from dfs.serve.servers import Servers
+from dfs.serve.system import Folder
+
+TIMEOUT = 60.0
+POLL = 0.1
+AGAIN = "check the disk, then run this command again"
+
+
+@asynccontextmanager
+async def members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[None]:
+    """One that hangs on its disk is not waited for longer.  Its folder stays locked, so it is no survivor."""
+    servers.has_members = False
+    try:
+        end = runtime.reactor.seconds() + TIMEOUT / 2
+        while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
+            await pause(runtime.reactor, POLL)
+        yield
+    finally:
+        servers.has_members = True
+
+
+@frozen
+class Survivor:
+    """A member whose log can be read.  One without tables still counts for a majority, but cannot go on alone."""
+
+    name: str
+    disk: Disk
+    folder: Folder
+    end: LogEnd
+    lineage: MemberLineage | None
+    has_tables: bool
+
+
+async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
+    """Also those of other sides. Returns why the other members are unusable too, by path."""
+    survivors, errors = [], dict[str, Exception]()
+    for disk, record in machine.in_use():
+        folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
+        if record.member and only in ("", record.member) and folder is not None:
+            try:
+                end, lineage, is_whole = await deadline(disk.lane.run(_inspect, folder), TIMEOUT, runtime.reactor)
+                disk.lineages[METADATA] = lineage
+                survivors.append(Survivor(record.member, disk, folder, end, lineage, is_whole))
+            except (RaftError, DiskError, DeadlineExceeded) as error:
+                errors[disk.path] = error
+    return survivors, errors
+
+
+def _inspect(folder: Folder) -> tuple[LogEnd, MemberLineage | None, bool]:
+    files, path = folder.files, f"{folder.root}/{METADATA}"
+    if not was_damaged(files, path):
+        files.stat(f"{path}/tables/STORE")
+    lineage = read_member(files, path)
+    return (lineage and lineage.end) or log_end(files, f"{path}/raft"), lineage, has_tables(files, path)
+
+
+def unusable(errors: Mapping[str, Exception]) -> list[str]:
+    return [f"the member on {path} is unusable: {error}" for path, error in errors.items()]
+
+
+async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
+    """Make :meth:`Steward.lone_survivor` the only member. Returns what to tell the owner. Raises CommandFailed."""
+    epoch, disks = machine.notes.epoch, machine.notes.disks
+    lost = [disks[disk_of(name)].path for name in machine.notes.members if name != member and disk_of(name) in disks]
+    async with members_stopped(servers, runtime):
+        survivors, errors = await find(machine, runtime, only=member)
+        if not (survivors and survivors[0].has_tables) or epoch != machine.notes.epoch:
+            trouble = "lacks its tables" if survivors and not survivors[0].has_tables else "has changed meanwhile"
+            raise CommandFailed("; ".join(unusable(errors)) or f"the disk of {member} {trouble}")
+        await _decide(machine, survivors[0], runtime)
+    return (
+        f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
+        f"{survivors[0].disk.path}, which has every change"
+    )
+
+
+async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> None:
+    """The decision is saved first.  The other member does not run again, and the steward clears its folder."""
+    disk = survivor.disk
+    if disk.record is None or disk.record.member != survivor.name:
+        raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
+    known = max(machine.highest_epoch, survivor.end.epoch)
+    recovery = Recovery(next_epoch(known, runtime.random.random()), machine.notes.epoch)
+    disk.record = evolve(disk.record, recovery=recovery)
+    await machine.saved()
+    if disk.saved is None or disk.saved.recovery != recovery:
+        disk.record = disk.record and evolve(disk.record, recovery=None)
+        raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", AGAIN)
+    await _carry_out(machine, disk, survivor.folder, recovery, runtime)
+
+
+async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
+    """It may be repeated after a crash at any step."""
+    assert disk.saved is not None
+    former, number = machine.notes.epoch, disk.saved.member_number + 1
+    name, log = member_name(disk.saved.name, number), f"{folder.root}/{METADATA}/raft"
+    try:
+        work = disk.lane.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
+        epoch = await deadline(work, TIMEOUT, runtime.reactor)
+    except DeadlineExceeded as error:
+        raise CommandFailed(f"the recovery failed: {disk.path} does not answer", AGAIN) from error
+    except (RaftError, DiskError) as error:
+        raise CommandFailed(f"the recovery failed: {error}", AGAIN) from error
+    if disk.record is None or machine.notes.epoch != former:
+        raise CommandFailed("the disks have changed just now", "see `dfs status`, then run this command again")
+    disk.record, disk.is_log_read = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None), False
+    members, named_in = {name: str(Address(machine.host, disk.record.member_port))}, machine.notes.named_in
+    machine.note(epoch=epoch, members=members, is_founding=False, named_in=epoch if named_in == former else named_in)
+    await machine.saved()
+    await machine.remember(epoch, machine.memory.position)
+
+
+async def resume(machine: Machine, runtime: Runtime) -> str:
+    """Finish what a crash has interrupted, unless the other member has gone on since.
+
+    Returns what to tell the owner, or "" if there was nothing. Raises CommandFailed."""
+    for disk, record in machine.in_use():
+        folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None
+        recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None
+        if folder and recovery and recovery.continues == machine.notes.epoch and disk.read_log():
+            if disk.member_lineage is None or not lacks(disk.member_lineage.logged, machine.memory.position):
+                await _carry_out(machine, disk, folder, recovery, runtime)
+                return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}"
+    return ""

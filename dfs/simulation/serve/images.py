@@ -1,0 +1,88 @@
+"""Events that bring the past back: drives are copied, put back to an image, and read on another machine."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.simulation.serve.drives import Drive
+from dfs.simulation.serve.events import MAX_DRIVES, YEAR, Event
+from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.serve.owner import Image, Owner, record_of
+from dfs.simulation.world.dice import Dice
+
+
+@frozen
+class _Place:
+    machine: ServedMachine
+    path: str
+    drive: Drive
+
+
+async def image_is_taken(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Of all drives and of the machines' memories, at one moment.  The machines run, or are off."""
+    stopped = [each for each in owner.machines if each.state is not None and dice.chance(0.3)]
+    for each in stopped:
+        each.cut_power()
+    owner.take_image()
+    for each in stopped:
+        each.start()
+
+
+def _in(image: Image, owner: Owner) -> list[_Place]:
+    return [_Place(*each) for each in owner.drives() if each[2] in image.drives]
+
+
+async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """All, those of one machine, or any.  Their machines get their memory back too, or keep it."""
+    places = _in(image := dice.pick(owner.images), owner)
+    some = [place for place in places if dice.chance(0.5)]
+    places = dice.pick([places, [place for place in places if place.machine is machine], some, some])
+    for each in dict.fromkeys(place.machine for place in places):
+        own = [place.path for place in places if place.machine is each]
+        owner.put_back(image, each, own, with_memory=dice.chance(0.5))
+        for path in [path for path in each.drives if path not in own and dice.chance(0.3)]:
+            each.system.mounts.pop(path, None)
+        each.start()
+
+
+async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """A copy of a data disk is named beside the original, before it or behind it."""
+    image = dice.pick(owner.images)
+    places = [each for each in _in(image, owner) if each.machine is machine and each.path != machine.metadata]
+    if places and len(list(owner.drives())) < MAX_DRIVES:
+        machine.kill()
+        path = machine.plug()
+        machine.drives[path].put_back(image.drives[dice.pick(places).drive])
+        machine.mount(path)
+        if dice.chance(0.5):
+            machine.drives = {path: machine.drives[path], **machine.drives}
+        owner.ledger.is_whole = owner.ledger.has_all_bytes = False
+        machine.start()
+
+
+async def drive_is_lent(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """While the cluster is off, a machine with any clock reads it with `--recover`, and may store a file.  The drive
+    returns later."""
+    paths = [path for path in machine.data_paths if (record := record_of(machine.drives[path])) and record.member]
+    if not paths:
+        return
+    running = [each for each in owner.machines if each.state is not None]
+    for each in owner.machines:
+        each.cut_power()
+    await owner.lend(machine, dice.pick(paths), dice.pick([0.0, YEAR, -YEAR]), dice.pick([b"", dice.content(100)]))
+    for each in running:
+        each.start()
+
+
+async def owner_chooses(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Between the sides of a fork, or again for a folder that is set aside."""
+    await owner.choose(dice.chance(0.5))
+
+
+EVENTS: tuple[tuple[Event, float], ...] = (
+    (image_is_taken, 3.0),
+    (drives_are_put_back, 9.0),
+    (image_is_plugged, 2.0),
+    (drive_is_lent, 3.0),
+    (owner_chooses, 3.0),
+)

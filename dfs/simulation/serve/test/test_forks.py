@@ -1,0 +1,274 @@
+"""Disks that are put back, copied and read elsewhere (S85 to S87)."""
+
+from dfs.metaserver import lineage_file
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages import ProblemKind
+from dfs.runtime.local_cluster import METADATA
+from dfs.serve.contents import SET_ASIDE
+from dfs.simulation.cluster.disk_view import clone, write_file
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.events import YEAR
+from dfs.simulation.serve.ledger import RENAMED
+from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+
+
+class ForkCase(ServeCase):
+    def names(self):
+        return self.do(self.owner.names())
+
+    def forks(self):
+        return self.do(self.owner.problems(ProblemKind.FORKED))
+
+    def put_back(self, image, nas, *paths, with_memory=True, mounted=None):
+        self.owner.put_back(image, nas, paths, with_memory)
+        self.boot(nas, *(mounted or nas.drives))
+
+    def write(self, name, content):
+        write_file(self.world.hosts["owner"].disk, "/files/written", content)
+        self.ask(lambda client: client.upload("/files/written", name))
+
+    def renamed(self, nas, name="files/00"):
+        self.do(self.owner.rename(nas, name))
+        return name + RENAMED
+
+    def two_of_three_put_back(self):
+        """They have stored files/02, and the third disk has files/01 and a rename.  It is mounted last."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        self.store()
+        self.renamed(nas)
+        self.put_back(image, nas, ONE, TWO, mounted=(ONE, TWO))
+        self.store()
+        nas.mount(THREE)
+        self.wait()
+        return nas
+
+
+class PutBackTests(ForkCase):
+    def test_two_of_three(self):
+        """The served side goes on, and one problem shows both.  No id is issued twice (S85)."""
+        nas = self.two_of_three_put_back()
+        (problem,) = self.do(self.owner.health()).problems
+        self.assertEqual((problem.kind, problem.subject), (ProblemKind.FORKED, f"{nas.host.ip}:/mnt/3/{SET_ASIDE}"))
+        self.assertRegex(problem.sentence, r"forked at 2023-11-14 .* has made 2 changes until .* served one 1 change")
+        self.assertEqual(self.names(), ["files/00", "files/02"])
+        self.finish()
+        self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
+
+    def test_choice_is_changed(self):
+        """Each time the side that is chosen keeps its names, and gets the files of the other (S85)."""
+        nas, files = self.two_of_three_put_back(), ["files/01", "files/02"]
+        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.wait()
+        self.assertEqual((self.names(), self.forks()), ([f"files/00{RENAMED}", *files], []))
+        self.do(self.owner.recover(nas, f"{ONE}/{SET_ASIDE}"))
+        self.wait()
+        self.assertEqual((self.names(), self.forks()), (["files/00", *files], []))
+        self.finish()
+
+    def test_same_name_on_both_sides(self):
+        """The served file keeps it, although the other is not older (S85)."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        self.write("files/both", b"theirs")
+        self.wait(2.0)
+        self.put_back(image, nas, ONE, TWO, mounted=(ONE, TWO))
+        self.write("files/both", b"ours")
+        nas.mount(THREE)
+        self.wait()
+        self.do(self.owner.choose(other_side=False))
+        self.wait()
+        found = self.ask(self.owner.read_all)
+        self.assertEqual([found[name] for name in found if "both" in name], [b"ours", b"theirs"])
+
+    def test_nothing_is_erased_meanwhile(self):
+        """Not even what the owner deletes for good, because the other side still has it (S85)."""
+        self.two_of_three_put_back()
+        self.ask(lambda client: client.delete("files/00"))
+        self.ask(lambda client: client.history.empty_trash())
+        self.wait(120.0)
+        self.do(self.owner.choose(other_side=True))
+        self.wait()
+        self.assertEqual(self.ask(self.owner.read_all)[f"files/00{RENAMED}"], b"content")
+
+    def test_newer_disk_is_there(self):
+        """The two cannot elect one of themselves, so they catch up, whatever the machine remembers (S85)."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        name = self.renamed(nas)
+        self.wait()
+        for _ in range(3):  # each disk could be the first to ask for votes
+            self.put_back(image, nas, ONE, TWO)
+            self.assertEqual((self.names(), self.forks(), self.kept(nas)), ([name], [], []))
+
+    def test_machine_remembers(self):
+        """Disks that are all older than what was served wait, until the owner goes back on purpose (S85)."""
+        nas = self.machine(1)
+        image = self.owner.take_image()
+        self.renamed(nas)
+        self.wait(60.0)
+        self.put_back(image, nas, ONE, with_memory=False)
+        self.assertFalse(self.is_serving())
+        self.assertIn("they hold an old state", nas.told[-1])
+        self.recover(nas)
+        self.assertEqual((self.names(), self.forks()), (["files/00"], []))
+
+    def test_one_machine_of_three(self):
+        """Its member catches up under the same leader, although it had acknowledged more (S85)."""
+        machines = [self.machine(1) for _ in range(3)]
+        self.wait()
+        image, members = self.owner.take_image(), self.ask(lambda client: client.membership.members())
+        follower = next(each for each in machines if not members.leader.startswith(each.name))
+        name = self.renamed(follower)
+        self.put_back(image, follower, ONE)
+        after = self.ask(lambda client: client.membership.members())
+        self.assertEqual((after.term, [each.caught_up for each in after.members]), (members.term, [True] * 3))
+        self.assertEqual((self.names()[0], self.forks(), self.kept(follower)), (name, [], []))
+
+    def test_founder_is_alone_again(self):
+        """It was the only member then, so it elects itself.  Its machine finds the others, and follows them (S85)."""
+        founder = self.machine(1)
+        image = self.owner.take_image()
+        self.machine(1)
+        self.machine(1)
+        self.wait()
+        name = self.renamed(founder)
+        self.put_back(image, founder, ONE)
+        self.wait()
+        self.assertEqual((self.names()[0], self.forks(), self.kept(founder)), (name, [], []))
+
+    def test_file_follows_the_tables(self):
+        """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""
+        nas = self.machine(1)
+        self.boot(nas, ONE)
+        self.renamed(nas)
+        served = self.ask(lambda client: client.monitor.lineage()).lineage
+        nas.cut_power()
+        files, folder = nas.drives[ONE].files, f"{ROOT}/{METADATA}"
+        self.assertLess(lineage_file.read_file(files, folder).changes, served.changes)
+        self.assertEqual(lineage_file.read_member(files, folder).committed, served)
+
+
+class LentTests(ForkCase):
+    def lent(self, content=b""):
+        """The cluster has renamed its file since."""
+        nas = self.machine(3)
+        nas.cut_power()
+        self.do(self.owner.lend(nas, THREE, YEAR, content))
+        self.boot(nas, ONE, TWO)
+        self.renamed(nas)
+        nas.mount(THREE)
+        self.wait()
+        return nas
+
+    def test_only_read(self):
+        """It has nothing that the cluster lacks, so it catches up and nobody is asked (S86)."""
+        nas = self.lent()
+        self.assertEqual((self.names(), self.forks(), self.kept(nas)), ([f"files/00{RENAMED}"], [], []))
+
+    def test_written(self):
+        """The cluster goes on, also after a start on a system that remembers nothing (S86)."""
+        nas = self.lent(b"on the laptop")
+        self.boot(nas, THREE, TWO, ONE, is_reinstalled=True)
+        self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
+        self.finish()
+        self.assertEqual(self.ask(self.owner.read_all)["files/01"], b"on the laptop")
+
+    def test_two_live_sides(self):
+        """A machine that was cut off has recovered, and both sides have gone on.  The older one serves (S86)."""
+        machines = [self.machine(1) for _ in range(3)]
+        self.wait()
+        for each in machines[:2]:
+            each.cut_power()
+        self.recover(machines[2])
+        self.assertTrue(self.do(self.owner.store(machines[2], b"recovered")))
+        machines[2].cut_power()
+        for each in machines[:2]:
+            each.start()
+        self.wait()
+        name = self.renamed(machines[0])
+        machines[2].start()
+        self.wait()
+        self.assertEqual({each.state.notes.epoch for each in machines}, {0})
+        self.assertEqual((self.names()[0], len(self.forks())), (name, 1))
+        self.do(self.owner.choose(other_side=True))
+        self.wait()
+        self.assertEqual({each.state.notes.epoch for each in machines}, {machines[2].state.notes.epoch} - {0})
+        self.assertEqual((self.names()[0], self.forks()), ("files/00", []))
+
+
+class CopyTests(ForkCase):
+    def with_copy(self):
+        """Of the only disk, from before a rename.  It is named first."""
+        nas = self.machine(1)
+        image = self.owner.take_image().drives[nas.drives[ONE]]
+        self.renamed(nas)
+        self.wait()
+        nas.cut_power()
+        nas.drives[nas.plug()].put_back(image)
+        nas.drives = dict(reversed(nas.drives.items()))
+        return nas
+
+    def test_older_copy_is_named_first(self):
+        """The newer one is served, also on a system that remembers nothing (S86)."""
+        nas = self.with_copy()
+        self.boot(nas, TWO, ONE, is_reinstalled=True)
+        self.assertEqual((self.names(), self.forks()), ([f"files/00{RENAMED}"], []))
+        self.assertIn("/mnt/2 holds the same disk as /mnt/1 and is not used", nas.told)
+
+    def test_original_is_mounted_late(self):
+        """The copy waits, and then makes way (S86)."""
+        nas = self.with_copy()
+        self.boot(nas, TWO)
+        self.assertFalse(self.is_serving())
+        nas.mount(ONE)
+        self.wait()
+        self.assertEqual(self.names(), [f"files/00{RENAMED}"])
+
+    def test_recovery_of_a_copy(self):
+        """The machine's memory of it says nothing about the original.  Beside it, the copy is a fork (S86)."""
+        nas = self.with_copy()
+        drives = nas.drives
+        nas.drives = {TWO: drives[TWO]}
+        self.boot(nas, TWO)
+        self.recover(nas)
+        self.store()
+        nas.drives = {ONE: drives[ONE]}
+        self.boot(nas, ONE)
+        self.assertEqual(self.names(), [f"files/00{RENAMED}"])
+        nas.drives = drives
+        self.boot(nas, TWO, ONE)
+        self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
+        self.do(self.owner.choose(other_side=True))
+        self.boot(nas, TWO, ONE)
+        self.assertEqual((self.names(), self.forks()), (["files/00", "files/01"], []))
+
+
+class BaseTests(ForkCase):
+    def test_old_trash_stays(self):
+        """The file may have been restored in the changes that are lost (S87)."""
+        nas = self.machine(3)
+        self.ask(lambda client: client.delete("files/00"))
+        self.wait(2.0)
+        self.boot(nas, THREE)
+        self.recover(nas)
+        machine = next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
+        ends_ms, _ = Transaction.for_reading(machine.store).first(schema.WAITING)
+        self.assertGreater(ends_ms, 1000 * YEAR)
+
+    def test_backup_is_newer_than_the_member(self):
+        """Then the backup is the base (S87)."""
+        nas = self.machine(3)
+        image = self.owner.take_image().drives[nas.drives[THREE]]
+        name = self.renamed(nas)
+        self.ask(lambda client: client.backups.make())
+        self.wait(2.0)
+        nas.cut_power()
+        files = nas.drives[THREE].files
+        files.remove_tree(f"{ROOT}/{METADATA}")
+        clone(image, files, f"{ROOT}/{METADATA}")
+        self.boot(nas, THREE, is_reinstalled=True)
+        self.recover(nas)
+        self.assertIn("restored from its backup", "".join(nas.told))
+        self.assertEqual((self.names(), self.kept(nas)), ([name], []))
