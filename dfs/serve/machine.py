@@ -531,7 +531,8 @@ class Machine:
         return seen.file_system.mount == seen.path or (self.options.any_folder and seen.inode is not None)
 
     def _take_up(self) -> None:
-        for disk in sorted(self.disks, key=lambda disk: any(self._goes_before(each, disk) for each in self.disks)):
+        unused = [disk for disk in self.disks if disk.record is None]
+        for disk in sorted(self.disks, key=lambda disk: any(self._goes_before(each, disk) for each in unused)):
             seen = disk.contents
             if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
