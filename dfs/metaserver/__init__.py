@@ -4,7 +4,7 @@
 
     tap.py, options.py     the twistd plugin `dfs-meta` and its flags; config.py: the settings
     startup.py             checks of the data folder; why a server cannot start or go on
-    restored_folder.py     a member's folder, made from a backup
+    restored_folder.py     a member's folder, made from another member or a backup
     server.py              starts and stops the parts; services.py: what the parts are given
     requests/              who asks what
     background/            the periodic jobs of a leader
@@ -13,6 +13,7 @@
     healing/               which replicas to copy, and which to remove
     cluster/               the group of metadata servers, and what is known of the chunk servers
     damaged_tables.py      what a start does with damaged tables
+    lineage_file.py        the lineage of a member that does not run
     database.py            propose a command, ask a question
     apply/                 the state machine: what each replicated command does to the tables
     tables/                what is stored, and how it is read

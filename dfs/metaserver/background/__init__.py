@@ -3,6 +3,7 @@
 ::
 
     leadership.py          begins and ends a leadership; the table of jobs
+    forks.py               a leader begins its run, and tells of forks
     table_changes.py       the leader follows its own tables
     failure_detector.py    silent chunk servers are recorded as dead
     repair.py              chunks that lack replicas are copied; so are those of drains and of rebalancing

@@ -5,6 +5,7 @@
     members.py           names and addresses of the metadata members
     identity.py          which data folder belongs to which member
     raft_transport.py    Raft's messages between members; peers.py: other requests between them
+    descent.py           members that have applied different entries are kept apart
     clock.py             cluster time, which goes on in memory while nothing is written
     refusals.py          alarms about servers that are too old, or hold a retired key
     feature_level.py     which commands all members understand

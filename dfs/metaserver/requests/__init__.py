@@ -23,6 +23,7 @@
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
     backups.py          operators: backups of the metadata
+    forks.py            the lineage, its witnesses, and the end of a fork
     machines.py         invitations, and the certificate authority
     sign_on.py          temporary keys, and OpenID Connect providers
     users.py            operators: users, their keys, protection; signing keys for gateways

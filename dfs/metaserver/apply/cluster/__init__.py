@@ -6,6 +6,7 @@
     named_policies     the policies of users and keys
     events clock       what happened, and cluster time
     founding rebuild   where file ids begin; metadata that is made anew from the chunk servers
+    lineage            runs and forks
     providers          OpenID Connect providers
     notify space       who is told of problems; how much space was used when
 """
