@@ -156,6 +156,8 @@ class ChunkServer(Service):
         store = ChunkStore(self.runtime, files, layout, config.node, rules)
         try:
             report = await store.open(fresh=self._folder.identity is None)
+            if not config.is_read_only:
+                await store.witness.open()
         except DFSError as error:
             raise RefusedStart(f"{config.data} cannot be used: {error.__cause__ or error}") from error
         _log.info(

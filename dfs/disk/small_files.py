@@ -74,10 +74,11 @@ def write_both(disk: IDisk, path: str, content: bytes, has_draft: bool = False) 
     for each in (copy,) if has_draft else (first, copy):
         write_draft(disk, each, content)
     for each in (copy, first):
-        _publish(disk, each)
+        publish(disk, each)
 
 
-def _publish(disk: IDisk, path: str) -> None:
+def publish(disk: IDisk, path: str) -> None:
+    """Give the draft its name, durably."""
     disk.rename(f"{path}.new", path)
     disk.sync_folder(path.rpartition("/")[0])
 
@@ -99,7 +100,7 @@ def mend(disk: IDisk, path: str, content: bytes, is_secret: bool = False) -> Non
         try:
             with erasing(disk, *[each] * is_secret):
                 write_draft(disk, each, content)
-                _publish(disk, each)
+                publish(disk, each)
         except SyncFailed:
             raise
         except DiskError as error:

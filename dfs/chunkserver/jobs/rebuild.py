@@ -11,11 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.index import ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_REPLICA_PAGE
 from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, ListReplicas, ReplicaPage
 
@@ -53,8 +56,10 @@ class RebuildRequests:
         self._seconds, self._heard, self._end = seconds, heard, end
         self._pages = 0
 
-    async def answer(self, request: ListReplicas | AdoptCluster) -> ReplicaPage | Done:
-        return await (self.page(request) if isinstance(request, ListReplicas) else self.adopt(request))
+    async def answer(self, request: ListReplicas | AdoptCluster, peer: PeerInfo) -> ReplicaPage | Done:
+        if isinstance(request, AdoptCluster):
+            return await self.adopt(request)
+        return evolve(await self.page(request), position=self._store.witness.shown_to(peer))
 
     async def page(self, request: ListReplicas) -> ReplicaPage:
         """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""

@@ -7,6 +7,9 @@ until then results are sent again.
 While its disk has failed the server sends no heartbeats, only reports of its health.  So metadata declares it dead
 after the usual time, and the first heartbeat after the disk has recovered brings it back.
 
+A leader that lacks the folder's position may have been put back.  Nothing that it says is taken before it has accepted
+a registration with that position, which opens a fork.
+
 A registration that is refused for good (another process serves this folder) ends the process; whatever else fails
 is tried again.
 """
@@ -33,7 +36,8 @@ from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader
-from dfs.protocol.interfaces import IConnection
+from dfs.protocol.interfaces import IConnection, PeerInfo
+from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import (
     BadPath,
     ChunkCommit,
@@ -123,13 +127,14 @@ class NodeStatus:
         self.streams = streams
         self.founding, self.gate, self.rings = founding, gate, rings
 
-    async def register(self) -> Register:
+    async def register(self, peer: PeerInfo) -> Register:
         """The registration to send now.  Its number says how far this folder has come, writes under way included:
         metadata may have heard of them, and takes one that counts to less for put back from an older copy."""
         who, space = self.who, await self.store.disk.space()
         return Register(
             who.name, who.address, who.incarnation, who.boot, who.rack, space.total, self._for_uploads(space),
             self.store.numbers.last, encrypted=who.encrypted, available=space.free,
+            position=self.store.witness.shown_to(peer),
         )  # fmt: skip
 
     def _for_uploads(self, space: Space) -> int:
@@ -211,6 +216,7 @@ class Reporter:
         self._timer: IDelayedCall | None = None
         self._waiting: Deferred[IConnection] | None = None
         self._registered = False
+        self._shown: Lineage | None = None  # the position in the last registration that this connection has taken
         self._said = ""
         self._listing = False
         self.leads = False
@@ -245,7 +251,7 @@ class Reporter:
                 connection = await self._waiting
                 self._waiting = None
                 self._registered = self.leads = False
-                self._told = None
+                self._told = self._shown = None
                 while not self._stopped:
                     await self._report(connection)
                     self._said = ""
@@ -297,7 +303,7 @@ class Reporter:
         status.heard = self._clock.seconds()
         self.leads, protection = answer.leads, answer.protection
         status.gate.observe(protection, is_current=answer.leads and answer.term >= status.term)
-        if answer.register:
+        if answer.register or not self._follow(answer.position):
             self._registered = False
             self._kicked = True
             return
@@ -314,6 +320,15 @@ class Reporter:
             self._begin_inventory(connection)
         await self._report_health(connection, health)
         await self._fetch_ring(connection, protection)
+
+    def _follow(self, position: Lineage | None) -> bool:
+        """Take a leader's position, unless that leader has to be shown ours first."""
+        witness = self._status.store.witness
+        if position is not None:
+            if (ours := witness.position) is not None and ours != self._shown and not contains(position, ours):
+                return False
+            witness.told(position)
+        return True
 
     async def _ask_protection(self, connection: IConnection) -> None:
         """Ask whether the cluster is protected, which an unregistered server cannot learn from heartbeats."""
@@ -346,8 +361,9 @@ class Reporter:
     async def _register(self, connection: IConnection) -> None:
         """Register; a node that does not lead may not be able to, and is asked again with the next heartbeat."""
         self._status.founding.check(connection)
+        request = await self._status.register(connection.peer)
         try:
-            answer = await connection.call(await self._status.register(), CALL_TIMEOUT)
+            answer = await connection.call(request, CALL_TIMEOUT)
         except NotLeader:
             self._registered = self._status.number != 0
             if not self._registered:
@@ -363,7 +379,7 @@ class Reporter:
         await self._status.founding.registered(connection)
         self._status.registered(answer)
         self._registered = True
-        self._told = None
+        self._told, self._shown = None, request.position
         if answer.inventory:
             self._begin_inventory(connection)
 

@@ -42,6 +42,7 @@ from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.chunkserver.store.packed_reads import get_batch
 from dfs.chunkserver.store.saved import SavedIndex
+from dfs.chunkserver.store.witness import Witness
 from dfs.disk import failed_sync
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, Forbidden, ReplicaCorrupt, ReplicaNotFound
@@ -82,6 +83,7 @@ class ChunkStore:
         self.index = ReplicaIndex()
         self.saved = SavedIndex(self.disk, self.index)
         self.numbers = Numbers(self.disk, self.saved.before_reserving)
+        self.witness = Witness(runtime.reactor, self.disk, self.numbers)
         self.locks = RefLocks()
         self.quarantine = Quarantine()
         self.ended = EndedFiles(runtime.reactor)
@@ -138,6 +140,7 @@ class ChunkStore:
 
     async def close(self) -> None:
         """Close the open segment and save the index, so that the next start reads no segment.  Raises DFSError."""
+        await self.witness.close()
         if self.packed.current:
             await self.packed.abandon(self.packed.current)
             self.saved.segments_changed()

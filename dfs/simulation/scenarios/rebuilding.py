@@ -14,13 +14,15 @@ from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
 from dfs.client.upload.begin import LateProperties, UploadOptions
 from dfs.client.upload_route import upload_any
-from dfs.protocol.messages import GetRecipe, Recipe
+from dfs.protocol.messages import GetRecipe, ProblemKind, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import LINK, MAX_NAME, PartKey
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, ClusterClient
+from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.cluster.inspection import machine_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, refused
+from dfs.simulation.world.disk import SimulatedDisk
 
 LOST_FOR = 15.0
 """Virtual seconds from the loss to the rebuild: chunk servers believe in it after ten."""
@@ -86,6 +88,41 @@ async def metadata_is_lost(env: Environment) -> None:
     check(report.adopted == [], f"{report.adopted} left a cluster of the same founding")
     await recovered_without(env, only_there)
     await recovered_with_all(env, only_there)
+    await check_no_fork(env)
+
+
+async def metadata_is_put_back(env: Environment) -> None:
+    """The folders of all members are put back while the chunk servers run on.  These open a fork, and `dfs rebuild`
+    ends it and adds the newer files."""
+    cluster, images = env.cluster, {name: SimulatedDisk(1 << 30, lambda: 0.0) for name in env.cluster.meta}
+    env.durability.stop()  # it watches one history of the metadata
+    await env.put("before", 100)
+    await env.sleep(2.0)
+    for name, node in cluster.meta.items():
+        images[name].make_folders(DATA)
+        clone(node.host.disk, images[name], DATA)
+    await env.put("small", 100)
+    await env.put("large")
+    await env.sleep(2.0)
+    for name, node in cluster.meta.items():
+        node.kill()
+        node.host.disk.remove_tree(DATA)
+        node.host.disk.make_folders(DATA)
+        clone(images[name], node.host.disk, DATA)
+        node.start()
+    await env.sleep(LOST_FOR)
+    problems = (await env.client.files.monitor.health()).problems
+    advised = [step.commands for problem in problems if problem.kind is ProblemKind.FORKED for step in problem.advice]
+    check(advised == [(("dfs", "rebuild"),)], f"status shows {problems}")
+    await rebuilt(env, [])
+    await env.sleep(5.0)
+    await check_no_fork(env)
+    await env.check_readable()
+
+
+async def check_no_fork(env: Environment) -> None:
+    forks = (await env.cluster.client().files.monitor.lineage()).open_forks
+    check(not forks, f"the rebuild has left {forks} open")
 
 
 async def cut_off(env: Environment) -> None:
@@ -122,6 +159,7 @@ async def metadata_is_lost_and_moves(env: Environment) -> None:
     check(report.adopted == [late.name], f"{report.adopted} left the lost cluster")
     await env.sleep(1.0)
     await recovered_with_all(env, only_there)
+    await check_no_fork(env)
 
 
 async def lose_all(env: Environment, moved: bool) -> tuple[list[Finding], list[str]]:
@@ -330,5 +368,6 @@ SCENARIOS = (
     Scenario("S16", "composed files come back", composed_files_come_back, heals=False),
     Scenario("S16", "metadata is lost", metadata_is_lost, heals=False),
     Scenario("S28", "metadata is lost and moves", metadata_is_lost_and_moves, heals=False),
+    Scenario("S85", "metadata is put back", metadata_is_put_back, heals=False),
     Scenario("S28", "nothing to rebuild", nothing_to_rebuild),
 )

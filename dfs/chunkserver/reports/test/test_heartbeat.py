@@ -15,6 +15,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import FileId, Generation, Role
 
 
@@ -55,6 +56,26 @@ class InventoryTests(SynchronousTestCase):
         self.assertEqual(sum(len(page.replicas) for page in taken), 5000)
         self.assertGreaterEqual(len(taken), 20)
         self.assertLess(max(later - earlier for earlier, later in pairwise(beats)), 5.0)
+
+
+class PositionTests(SynchronousTestCase):
+    def test_leader_is_shown_what_it_lacks(self) -> None:
+        """Its position replaces ours only after a registration with ours, even if it asks for none (S85)."""
+        cluster, runs = Cluster(1), (Run(0), Run(7, 1, 1))
+        handle, told = cluster.meta.handle, []
+
+        def tell(connection: IConnection, request: object) -> Deferred[object]:
+            answer: Deferred[Any] = handle(connection, request)
+            return answer.addCallback(evolve, position=told[-1]) if isinstance(request, m.Heartbeat) else answer
+
+        self.patch(cluster.meta, "handle", tell)
+        for changes in (5, 6, 3, 4):
+            told.append(Lineage(runs, 0, changes))
+            cluster.world.run(5.0)
+        shown = [each.position for each in cluster.meta.heard if isinstance(each, m.Register) and each.position]
+        store = cluster.servers[1].store
+        assert store is not None
+        self.assertEqual((shown, store.witness.position), ([told[1]], told[3]))
 
 
 class HealthTests(SynchronousTestCase):
