@@ -377,6 +377,7 @@ class Reporter:
         if not isinstance(answer, Registered):
             raise Disconnected(f"metadata answered a registration with {type(answer).__name__}")
         await self._status.founding.registered(connection)
+        await self._status.store.numbers.raise_to(answer.highest)
         self._status.registered(answer)
         self._registered = True
         self._told, self._shown = None, request.position
@@ -384,8 +385,9 @@ class Reporter:
             self._begin_inventory(connection)
 
     def _begin_inventory(self, connection: IConnection) -> None:
-        """Send an inventory beside the heartbeats, which go on meanwhile; one at a time."""
-        if not self._listing:
+        """Send an inventory beside the heartbeats, which go on meanwhile; one at a time.  Metadata asks again for
+        one that does not come."""
+        if not self._listing and not self._status.store.numbers.is_behind:
             self._listing = True
             status, store = self._status, self._status.store
             who = status.number, status.who.incarnation

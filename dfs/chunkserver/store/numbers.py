@@ -24,6 +24,7 @@ class Numbers:
         self._disk, self._path, self._reserving = disk, disk.layout.numbers, reserving
         self._range = NumberRange(0, 0)
         self._extending = Lock()
+        self._floor = 0
 
     async def open(self, highest: int) -> None:
         """Go on after every number that may ever have been given.  Raises DFSError.
@@ -48,6 +49,24 @@ class Numbers:
         """The highest number given, settled or not."""
         return self._range.last
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether an inventory could not yet speak for all that metadata has recorded."""
+        return self.as_of < self._floor
+
+    async def raise_to(self, highest: int) -> None:
+        """Go on above a number that this folder gave before it was put back to an older copy.  Raises DFSError."""
+        if highest > self.last:
+            await self._extending.run(self._leap, highest)
+
+    async def _leap(self, highest: int) -> None:
+        if highest > self._range.reserved:
+            self._disk.check_writable()
+            base = number_files.first_range(highest, 0).reserved
+            for wanted in (base, base + RANGE):  # both slots, because either may be all that a start can read
+                await self._reserve(wanted)
+        self._range.last, self._floor = max(self.last, highest), highest
+
     async def take(self) -> int:
         """The next number, open until :meth:`settle`.  What it counts must not be durable before this returns."""
         while self._range.left == 0:
@@ -63,10 +82,12 @@ class Numbers:
     async def _extend(self) -> None:
         """Reserve more, unless another did while we waited for the lock."""
         if self._range.left == 0:
-            wanted = self._range.reserved + RANGE
-            await self._reserving(wanted)
-            await self._disk.run(number_files.reserve, self._disk.files, self._path, wanted)
-            self._range.reserved = wanted
+            await self._reserve(self._range.reserved + RANGE)
+
+    async def _reserve(self, wanted: int) -> None:
+        await self._reserving(wanted)
+        await self._disk.run(number_files.reserve, self._disk.files, self._path, wanted)
+        self._range.reserved = wanted
 
     def settle(self, number: int) -> None:
         """What the number counts is in the index, or will never be."""

@@ -11,6 +11,7 @@ from dfs.metaserver.apply.commands import MAX_MOVES, EndMaintenance, ForgetNode,
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import Balancing, DesiredState, Standing
+from dfs.protocol.values import NodeState
 
 MAX_UNTRIMMED = 32  # chunks that were copied for the balance and wait until their surplus replica is removed
 
@@ -25,9 +26,15 @@ async def round(leader: Leader) -> bool:
         if not leader.active:
             return False
         more |= await _look_after(leader, number)
-    for node, since in planner.drains.clean():
+    for node, since in planner.drains.clean() if _have_all_told(leader) else ():
         await services.database.propose(NodeDrained(node, since), Changed)
     return more
+
+
+def _have_all_told(leader: Leader) -> bool:
+    """A drain counts on the replicas of the others, and a folder that was put back lacks some of them (S85)."""
+    numbers = leader.services.roster.numbers()
+    return all(leader.inventories.may_delete(each) or leader.state(each) is not NodeState.ALIVE for each in numbers)
 
 
 async def _look_after(leader: Leader, number: int) -> bool:
@@ -38,7 +45,7 @@ async def _look_after(leader: Leader, number: int) -> bool:
     if entry.record.standing == Standing.MAINTENANCE and entry.life.until_ms <= leader.now_ms():
         await leader.services.database.propose(EndMaintenance(number, True), Changed)
     if entry.life.wish == DesiredState.REMOVE and entry.record.standing in (Standing.DRAINED, Standing.DEAD):
-        return await _remove(leader, number)
+        return (entry.record.standing == Standing.DEAD or _have_all_told(leader)) and await _remove(leader, number)
     return False
 
 

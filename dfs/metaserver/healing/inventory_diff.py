@@ -3,17 +3,21 @@
 An inventory "as of n" proves absence only of what was recorded under a number at or below n.  What is held and
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
 deleted; what metadata does not know at all, and what another history stored under a file id of this one, is counted and
-left alone.
+left alone.  A folder that was put back holds replicas of files that have ended and were forgotten since.  They are
+added to be deleted only if this lineage has issued their id and generation, after its last recovery (S85).
 Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.  A shard without a
 record is added if it fits a committed chunk, because the log entries of its conversion may have been lost.
 """
 
 from __future__ import annotations
 
+from functools import cache, partial
+
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply.chunks.chunks import unrecorded_shard
+from dfs.metaserver.apply.chunks.chunks import has_ended, unrecorded_shard
+from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.apply.files.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
@@ -63,8 +67,10 @@ def compare(
     missing = tuple(
         Lost(file_id, index, number)
         for (file_id, index), number in recorded.items()
-        if number <= inventory.number and not _holds(store, file_id, index, held.get((file_id, index), ()))
+        if number <= inventory.number and not _holds(store, number, held.get((file_id, index), ()))
     )
+    for each in missing:  # an older replica may be there in its place
+        del recorded[each.file_id, each.index]
     head = queries.head(store)
     issued = Generation(head.generation if head is not None else 0)
     found, unknown = _found(store, inventory.node, recorded, held, issued, is_forked)
@@ -97,11 +103,11 @@ def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDiges
     return digest_of(sum_of_hashes([key[-12:] + value[_NUMBER] for key, value in pairs])) == told.digest
 
 
-def _holds(store: IKeyValueStore, file_id: int, index: int, held: list[HeldReplica] | tuple[()]) -> bool:
-    """Whether the recorded bytes are among what is held."""
-    if not held:
+def _holds(store: IKeyValueStore, number: int, held: list[HeldReplica] | tuple[()]) -> bool:
+    """Whether the bytes that are recorded under this number are among what is held of their chunk."""
+    if not (held := [each for each in held if each.number >= number]):
         return False
-    chunk = queries.chunk(store, file_id, index)
+    chunk = queries.chunk(store, held[0].file_id, held[0].index)
     return chunk is None or any(each.generation == chunk.generation and each.sha256 == chunk.sha256 for each in held)
 
 
@@ -114,13 +120,16 @@ def _found(
     is_forked: bool,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
     found, unknown, state = [], 0, Transaction.for_reading(store)
+    runs = cache(partial(lineage.read, state))
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
         if chunk is None:
             for each in replicas:
                 kind = None if chunk_of(index) else unused(state, file_id, each.generation)
-                if (kind is Unused.ABANDONED and not is_forked) or unrecorded_shard(state, _told(node, each)):
-                    found.append(_told(node, each))
+                told = _told(node, each)
+                is_forgotten = has_ended(state, told) and lineage.has_issued(state.head, runs(), file_id)
+                if ((kind is Unused.ABANDONED or is_forgotten) and not is_forked) or unrecorded_shard(state, told):
+                    found.append(told)
                 elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):
                     unknown += 1
             continue

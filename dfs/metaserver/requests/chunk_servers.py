@@ -5,9 +5,9 @@ refused as soon as it can be recognized.  A process that names another address w
 the recorded one was heard lately: a server that moved is admitted when the old process is silent; if that one is heard
 again, both live, and the new one must stop.  A heartbeat of a process that another one has replaced also shows two.
 
-A folder whose numbers are below what was recorded of it was restored from an older copy: replicas are recorded that it
-does not hold, and none of its inventories could ever take them off the record.  It is not admitted, and so its
-records count as dead.  A living process may look like this for a moment, while an add is open below those recorded.
+A folder whose numbers are below what was recorded of it was put back to an older copy (S85).  It is told to count
+on above them, so that its next inventory can take off the record what it lacks.  A server of 0.4.0 cannot do that.  It
+is not admitted, and so its records count as dead.
 
 Every metadata server hears every heartbeat, but only the leader takes results and gives jobs.  Results are recorded
 through Raft before the answer, because the chunk server forgets them once a leader has them.
@@ -76,6 +76,8 @@ class ChunkServerRequests:
         leader.check()
         if known is not None:
             self._refuse_clone(leader, known, request)
+        highest = known.record.highest if known is not None and request.number < known.record.highest else 0
+        if known is not None and highest and peer.level < LINEAGE_LEVEL:
             self._refuse_restored(known, request)
         if known is None or known.record.rack != request.rack:
             _check_rack(request)
@@ -84,8 +86,10 @@ class ChunkServerRequests:
             number = await self._record(leader, request)
         check_admitted(services, request)  # again: the promise may have been made meanwhile
         self._registered(leader, number, request)
+        if highest:  # also for a process that is not new: its machine may have been put back with its memory
+            leader.inventories.wanted(number)
         interval_ms = int(services.config.heartbeat_interval * 1000)
-        return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False)
+        return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False, highest=highest)
 
     def _refuse_clone(self, leader: Leader, known: _Known, request: Register) -> None:
         """
@@ -111,19 +115,14 @@ class ChunkServerRequests:
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
     def _refuse_restored(self, known: _Known, request: Register) -> None:
-        """Raises Unavailable if a node's folder is older than what the cluster has seen of it."""
+        """Raises Unavailable."""
         highest = known.record.highest
-        if request.number >= highest:
-            self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
-            return
         sentence = (
             f"the folder of {request.name} ends at change {request.number}, but the cluster has seen change {highest}: "
             "it was restored from an older copy"
         )
         self._services.alarms.set(ProblemKind.OUTDATED_FOLDER, request.name, sentence, server=known.number)
-        raise Unavailable(
-            sentence, hint="start it with an empty folder and keep this one; the cluster makes new copies"
-        )
+        raise Unavailable(sentence, hint="upgrade dfs on this node, and the folder is taken up again")
 
     async def _record(self, leader: Leader, request: Register) -> int:
         roster, database = self._services.roster, self._services.database
@@ -143,6 +142,7 @@ class ChunkServerRequests:
         leader.liveness.registered(number, request.boot, now)
         self._services.roster.registered(number, request, now)
         self._services.alarms.clear(ProblemKind.CLONE, request.name)
+        self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
             leader.jobs.restarted(number)

@@ -506,7 +506,7 @@ class Standing(enum.IntEnum):
 @record
 class NodeRecord:
     """A chunk server's folder.  ``chunks`` and ``bytes`` count its recorded replicas; ``highest`` is the highest number
-    under which one was ever recorded: where the folder counts lower, it was put back from an older copy (S06)."""
+    under which one was ever recorded: where the folder counts lower, it was put back to an older copy (S85)."""
 
     name: Short
     address: Short
@@ -613,13 +613,26 @@ class RebuildRecord:
 
 
 @frozen
+class Skip:
+    """The file ids that a run has left to any state from which it has parted: above ``after``, up to ``upto``."""
+
+    after: U64
+    upto: U64
+
+
+@frozen
 class LineageRecord:
-    """See dfs.protocol.lineage and LineageReport.  The last run has issued the file ids above ``skipped_to``."""
+    """See dfs.protocol.lineage and LineageReport."""
 
     runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
-    skipped_to: U64 = 0
+    skips: Annotated[tuple[Skip, ...], AtMost(MAX_RUNS)] = ()
     forks: Forks = ()
     overruled: Epochs = ()
+
+    @property
+    def skipped_to(self) -> int:
+        """The last run has issued the file ids above this."""
+        return self.skips[-1].upto if self.skips else 0
 
 
 @frozen

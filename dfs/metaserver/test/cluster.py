@@ -14,7 +14,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
-from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.interfaces import LEVEL, IConnection, Identity
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.values import CHUNK_SIZE, FileId, Generation, NodeNumber, Purpose, Role, cluster_id_of, file_digest
 from dfs.simulation.world.host import SimulatedHost, World
@@ -76,6 +76,7 @@ class Chunk:
         self.boot = bytes([number]) * 15 + b"\x01"
         self.node = NodeNumber(0)
         self.number = 100
+        self.level = LEVEL
         self.rack = ""
         self.free = 100 << 30
         self.silent = False
@@ -90,7 +91,7 @@ class Chunk:
         self._links: list[Link] = []
 
     def start(self) -> None:
-        identity = Identity(Role.CHUNK, self.name, cluster_id_of(KEY), self.incarnation, KEY)
+        identity = Identity(Role.CHUNK, self.name, cluster_id_of(KEY), self.incarnation, KEY, level=self.level)
         for meta in self.cluster.metas:
             link = Link(self.host.runtime, meta.address, identity, Purpose.CONTROL, expect=meta.name)
             link.startService()

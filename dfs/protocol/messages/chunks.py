@@ -51,12 +51,14 @@ class Register:
 
 @record
 class Registered:
-    """The answer to Register.  ``inventory`` asks for a full inventory now."""
+    """The answer to Register.  ``inventory`` asks for a full inventory now.  If the folder is behind, ``highest`` is
+    the highest number that is recorded of it, and it has to count on above that."""
 
     node: NodeNumber
     heartbeat_ms: U32
     cluster_time_ms: U64
     inventory: bool
+    highest: Annotated[U64, Since(7)] = 0
 
 
 class JobKind(enum.IntEnum):

@@ -189,11 +189,11 @@ def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | Non
 
 
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
-    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a replica that was
-    written while its file ended.  Only whoever has just written it reports one without a record, never an inventory."""
+    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a replica whose
+    file has ended.  Whoever has just written it reports one; an inventory only if this lineage has issued its id."""
     unused = None if chunk_of(item.index) else ranges.unused(state, item.file_id, item.generation)
     is_abandoned = unused is ranges.Unused.ABANDONED
-    if not is_abandoned and not _was_written_late(state, item):
+    if not is_abandoned and not has_ended(state, item):
         return None
     chunk = ChunkRecord(item.generation, 1, False, 0, NO_HASH, (), ())
     state.put_chunk(item.file_id, item.index, chunk)
@@ -202,7 +202,7 @@ def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecor
     return chunk
 
 
-def _was_written_late(state: Transaction, item: ChunkCommit) -> bool:
+def has_ended(state: Transaction, item: ChunkCommit) -> bool:
     """Whether this metadata has issued its generation, and its file has ended since.  A file from before a recovery or
     a rebuild may only have been forgotten."""
     issued = Generation(state.head.generation)

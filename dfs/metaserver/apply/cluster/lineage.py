@@ -9,7 +9,7 @@ from attrs import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginRun
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import Head, LineageRecord
+from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
@@ -47,12 +47,21 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
     skips some, and chance decides how many."""
     head, record = state.head, read(state)
     lineage = with_run(lineage_of(head, record.runs), command, state.index)
+    after = head.incarnation << 48 | head.file_counter
     if record.runs or head.file_counter:
         head.file_counter = max(head.file_counter, head.reserved) + command.skipped % SKIP
     head.changes = max(1, lineage.changes)
-    skipped_to = head.incarnation << 48 | head.file_counter
-    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skipped_to=skipped_to))
+    skips = (*record.skips, Skip(after, head.incarnation << 48 | head.file_counter))
+    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=skips[-MAX_RUNS:]))
     return Changed(1)
+
+
+def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
+    """Whether one of the recorded runs has issued this id.  What a recovery skips counts too, so the caller has to
+    rule that out by the generation."""
+    if not record.skips or not record.skips[0].after < file_id <= head.incarnation << 48 | head.file_counter:
+        return False
+    return not any(each.after < file_id <= each.upto for each in record.skips)
 
 
 def note_witness(state: Transaction, command: ReportWitness) -> Changed:

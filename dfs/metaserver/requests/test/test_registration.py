@@ -74,15 +74,16 @@ class RegistrationTests(SynchronousTestCase):
         self.assertEqual((moved.node, moved.refused), (original.node, []))
 
     def test_a_folder_put_back_is_not_let_in(self) -> None:
-        """S06, R35: a folder whose numbers are below what was recorded of it is refused with an alarm, and the replicas
-        that it may not hold any more are made elsewhere."""
+        """S85: under 0.4.0, a folder whose numbers are below what was recorded of it is refused with an alarm, and the
+        replicas that it may not hold any more are made elsewhere."""
         cluster = self.cluster(4)
         file = cluster.store("a")
         chunk = cluster.chunk(next(iter(cluster.replicas(file))))
         recorded, chunk.number = chunk.number, 5
-        chunk.silent = True
-        cluster.world.run(0.5)
-        chunk.boot, chunk.node, chunk.silent = b"started again...", NodeNumber(0), False
+        chunk.stop()
+        chunk.boot, chunk.node, chunk.level = b"started again...", NodeNumber(0), 6
+        chunk.host.restart()
+        chunk.start()
         cluster.world.run(15.0)
         self.assertIn("older copy", " ".join(cluster.status().alarms))
         alive = [name for name, state in cluster.replicas(file).items() if state == "ALIVE"]
