@@ -5,7 +5,7 @@ from __future__ import annotations
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.mirrors import list_mirrors
 from dfs.protocol.messages import ProblemKind
-from dfs.protocol.messages.mirrors import RESTORED, MirrorLag
+from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
 
 
@@ -21,10 +21,8 @@ async def round(leader: Leader) -> bool:
 def _alarm(found: MirrorLag) -> str:
     mirror, name = found.mirror, found.mirror.name
     if mirror.doubted == RESTORED:
-        return (
-            f"the mirror {name} waits, because the metadata was recovered and its target may have newer files; "
-            f"fetch what you miss from there, then run `dfs mirror confirm {name}`"
-        )
+        refusal = waiting(name)
+        return f"{refusal.message}; {refusal.hint}"
     if held := mirror.report.held_deletes:
         return (
             f"the mirror {name} holds deletes back, because most of its folder is gone; bring the files back with "

@@ -11,6 +11,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.errors import PreconditionFailed
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.users import UserName
 from dfs.protocol.values import Name
@@ -44,8 +45,8 @@ class Mirror:
         ``added``.
     :ivar round: the snapshot of the round that is under way, or 0.  The folder had ``round_files`` files then.
     :ivar runner: a random number of the process that runs it.
-    :ivar doubted: the stamp until which a second process may have written to the target.  RESTORED if a
-        recovery may have lost changes: the target may be newer than the tables, so the mirror waits for an admin.
+    :ivar doubted: the stamp until which a second process may have written to the target.  RESTORED if
+        changes may have been lost: the target may be newer than the tables, so the mirror waits for an admin.
     :ivar confirmed: an admin has confirmed the deletes up to this stamp, or 0.
     :ivar held_at: the snapshot of the round that counted the ``held_deletes`` of the report, or 0.
     """
@@ -65,6 +66,19 @@ class Mirror:
     confirmed: U64 = 0
     report: MirrorReport = MirrorReport()
     held_at: Annotated[U64, Since(6)] = 0
+
+    @property
+    def is_confirmed_anew(self) -> bool:
+        """Whether an admin has ended its waiting, and no round has finished since."""
+        return self.doubted == self.added and not self.position
+
+
+def waiting(name: str) -> PreconditionFailed:
+    """What is said of a mirror whose ``doubted`` is RESTORED."""
+    return PreconditionFailed(
+        f"the mirror {name} waits, because the metadata was recovered or put back and its target may have newer files",
+        hint=f"fetch what you miss from the target, then run `dfs mirror confirm {name}`",
+    )
 
 
 @record
@@ -105,6 +119,7 @@ class MirrorStep(enum.IntEnum):
     FINISH = 3  # the round's snapshot becomes the position
     REPORT = 4  # store only the report
     DOUBT = 5  # this process has lost the mirror to another, and may have written to the target since
+    WAIT = 6  # the target may have changes that the cluster lacks; from level 7 on
 
 
 @record

@@ -13,7 +13,7 @@ member lies on that of the n-th chunk server.  It reports the same device, and a
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from typing import Any, TypeVar
 
 from attrs import evolve, frozen
@@ -34,11 +34,12 @@ from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import NodeState, cluster_id_of
 from dfs.runtime.interfaces import Runtime
 from dfs.simulation.cluster.decrypted import DISK_KEYS
-from dfs.simulation.cluster.disk_view import peek, write_file
+from dfs.simulation.cluster.disk_view import clone, peek, write_file
 from dfs.simulation.cluster.growing_tables import growing
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
+from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost, World
 from dfs.simulation.world.machine import SimulatedMachine
 
@@ -123,8 +124,12 @@ class ClusterClient:
 
     def _connect(self) -> Client:
         options = ClientOptions(
-            patience=self.cluster.settings.patience, idle_timeout=5.0, hedge_after=0.5, state_folder="/state",
-            any_member=self._any_member, login=self.cluster.login,
+            patience=self.cluster.settings.patience,
+            idle_timeout=5.0,
+            hedge_after=0.5,
+            state_folder="/state",
+            any_member=self._any_member,
+            login=self.cluster.login,
         )
         host, cluster = self.host, self.cluster
         client = connect(cluster.meta_addresses, None, runtime=host.runtime, disk=host.disk, options=options)
@@ -419,6 +424,24 @@ class SimulatedCluster:
     def start(self) -> None:
         """Start every server that is down."""
         for node in self.nodes.values():
+            node.start()
+
+    def take_image(self, names: Iterable[str] = ()) -> dict[str, SimulatedDisk]:
+        """A snapshot of the folders of these servers, or of all."""
+        images = {name: SimulatedDisk(1 << 40, lambda: 0.0) for name in names or self.nodes}
+        for name, image in images.items():
+            image.make_folders(DATA)
+            clone(self.nodes[name].host.disk, image, DATA)
+        return images
+
+    def put_back(self, images: Mapping[str, SimulatedDisk]) -> None:
+        """Start these servers again from an image."""
+        for name, image in images.items():
+            node = self.nodes[name]
+            node.kill()
+            node.host.disk.remove_tree(DATA)
+            node.host.disk.make_folders(DATA)
+            clone(image, node.host.disk, DATA)
             node.start()
 
     def client(self, any_member: bool = False) -> ClusterClient:

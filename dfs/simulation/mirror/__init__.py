@@ -8,6 +8,6 @@
     ages       checks that nothing ends before its age, and that all ends
     folder     the mirrored folder: its changes, and every state that it had
     events     what the folder's users do, and what the guard must hold back
-    backup     destroys the source, and checks what the target gives back
+    backup     destroys the source or puts it back, and checks what the target gives back
     hunt       draws the events of a seed
 """

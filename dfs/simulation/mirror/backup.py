@@ -1,4 +1,4 @@
-"""The source is destroyed in the middle of its work.  What the target keeps must be states that the folder had."""
+"""The source is destroyed amid its work, or put back.  What the target keeps must be states that the folder had."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from dfs.client.sync.mirror.recover import promote, restore
 from dfs.client.sync.mirror.state import STATE, decode
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Moment, Schedule
+from dfs.protocol.messages.mirrors import RESTORED
 from dfs.simulation.mirror.events import CHANGES, PATIENCE, Owner
-from dfs.simulation.mirror.sites import COPY, TRANSFER
+from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, TRANSFER
 from dfs.simulation.world.dice import Dice
 
 SCHEDULES = Schedule(20_000, 3, True), Schedule(60_000, 2, True)
@@ -49,6 +50,27 @@ class Backup:
         if dice.chance(0.5):
             sites.mirror.host.crash()
         await sites.sleep(INTERVAL)
+
+    async def put_source_back(self, dice: Dice) -> None:
+        """It returns to a moment before the last round.  The mirror must wait, and leave the copy as it is (S88)."""
+        sites, owner, image = self._sites, self._owner, self._sites.source.take_image()
+        await owner.add(dice, 1)
+        await owner.ransomware(dice)
+        await owner.catch_up()
+        sites.check(not sites.mirror.ends, f"{sites.mirror.ends}")
+        sites.contexts[0].note("the source is put back", "")
+        sites.source.put_back(image)
+        await sites.sleep(INTERVAL)
+        await sites.files.folders.make(f"{FOLDER}afterwards/")
+
+        async def waits() -> bool:
+            return (await sites.files.mirrors.find(NAME)).mirror.doubted == RESTORED
+
+        await sites.until(waits, PATIENCE, "the mirror of a source that was put back waits")
+        sites.mirror.host.kill()
+        sites.mirror.ends.clear()  # it ends in order to wait
+        copy = await owner.folder.read(self._copies, COPY)
+        sites.check(copy == owner.folder.tree, "a source that was put back has changed the copy")
 
     async def check_snapshots(self) -> None:
         """Each is restored into a new folder of the target's cluster."""

@@ -58,7 +58,7 @@ class Hunt:
         await owner.catch_up()
         copy = await owner.folder.read(sites.copies, COPY)
         sites.check(copy == owner.folder.tree, "after calm the target is not equal to the source")
-        await backup.destroy_source(dice)
+        await (backup.put_source_back if dice.chance(0.25) else backup.destroy_source)(dice)
         await backup.check_snapshots()
         await backup.check_promotion()
 

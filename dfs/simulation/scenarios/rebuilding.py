@@ -19,10 +19,8 @@ from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import LINK, MAX_NAME, PartKey
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, ClusterClient
-from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.cluster.inspection import machine_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, refused
-from dfs.simulation.world.disk import SimulatedDisk
 
 LOST_FOR = 15.0
 """Virtual seconds from the loss to the rebuild: chunk servers believe in it after ten."""
@@ -94,22 +92,14 @@ async def metadata_is_lost(env: Environment) -> None:
 async def metadata_is_put_back(env: Environment) -> None:
     """The folders of all members are put back while the chunk servers run on.  These open a fork, and `dfs rebuild`
     ends it and adds the newer files."""
-    cluster, images = env.cluster, {name: SimulatedDisk(1 << 30, lambda: 0.0) for name in env.cluster.meta}
     env.durability.stop()  # it watches one history of the metadata
     await env.put("before", 100)
     await env.sleep(2.0)
-    for name, node in cluster.meta.items():
-        images[name].make_folders(DATA)
-        clone(node.host.disk, images[name], DATA)
+    image = env.cluster.take_image(env.cluster.meta)
     await env.put("small", 100)
     await env.put("large")
     await env.sleep(2.0)
-    for name, node in cluster.meta.items():
-        node.kill()
-        node.host.disk.remove_tree(DATA)
-        node.host.disk.make_folders(DATA)
-        clone(images[name], node.host.disk, DATA)
-        node.start()
+    env.cluster.put_back(image)
     await env.sleep(LOST_FOR)
     problems = (await env.client.files.monitor.health()).problems
     advised = [step.commands for problem in problems if problem.kind is ProblemKind.FORKED for step in problem.advice]

@@ -3,6 +3,7 @@
 options   what is asked for, and what the caller lends: a runtime, clients, an observer
 places    where a copy lies: a bucket, or a folder of another cluster
 state     the file in which a copy says whose it is, and how far
+descent   whether the source still has all that the copy was given
 census    its record of the folder's files
 rounds    one round: what has changed, the copies, then the deletes
 run       round after round, through outages

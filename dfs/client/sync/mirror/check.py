@@ -13,12 +13,13 @@ from dfs.client.errors import FileNotFound, HistoryGone
 from dfs.client.many import Ended
 from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH, Change, Step, stored_listing
+from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.places import comparison, open_place
 from dfs.client.sync.mirror.run import check_apart, check_owner
 from dfs.client.sync.observer import SyncObserver
 from dfs.protocol.messages import Mirror, MirrorStep
-from dfs.protocol.messages.mirrors import RESTORED
+from dfs.protocol.messages.mirrors import RESTORED, waiting
 from dfs.runtime.errors import CommandFailed
 
 
@@ -87,13 +88,14 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
         if not mirror.position:
             raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
         if repair and mirror.doubted == RESTORED:
-            message = "the metadata was recovered, so a repair could replace newer files at the target"
-            raise CommandFailed(message, f"fetch what you miss from there, then run `dfs mirror confirm {mirror.name}`")
+            raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
         async with open_place(setup, target) as place:
             cluster, _ = await check_apart(client, mirror, place, setup.observer)
             if (state := await place.load()) is None:
                 raise FileNotFound(f"no mirror has written to {place.title}", "check the target")
             check_owner(state, cluster, mirror, place)
+            if repair:
+                await check_descent(client, name, state)
             route = (await place.fenced(state) if repair else place).route_from(client, mirror.folder, repair)
             found = Check(client, mirror, setup.observer)
             source = partial(stored_listing, client, mirror.folder)

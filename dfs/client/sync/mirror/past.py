@@ -94,14 +94,15 @@ async def as_of(place: Place, when: str) -> tuple[Place, State]:
 
 
 async def _bucket_as_of(place: BucketPlace, when: str) -> tuple[Place, State]:
-    """A round saves its state last, so the time of that version is the end of the round."""
+    """A round saves its state last, so the time of that version is the end of the round.  Those that were saved at
+    the beginning of one are passed over."""
     now, bucket = datetime.fromtimestamp(place.setup.runtime.wall_time(), UTC), place.bucket
     if (time := parse_time(when, now)) > now:
         raise BadTime(f"{time.isoformat()} lies in the future", "check the date and the time zone")
     until_ms = round(time.timestamp() * 1000)
     async for saved in bucket.versions(STATE):
         saved_ms = saved.modified_ns // 10**6
-        if saved_ms <= until_ms and (state := await _of_a_round(place.load(saved.version))):
+        if saved_ms <= until_ms and (state := await _of_a_round(place.load(saved.version))) and not state.ended_ms:
             return evolve(place, bucket=evolve(bucket, until_ms=saved_ms)), state
     is_unversioned = await bucket.has_versions() is False
     hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else "choose another time"
@@ -119,7 +120,7 @@ async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
             continue
         if ended := await _end_of_round(place, state, moment):
             return evolve(place, client=place.client.at(ended)), state
-        newer = await count_newer(then, (await then.client.stat(place.prefix + STATE)).last_change_ms)
+        newer = await count_newer(then, state.round_end_ms)
         if not (newer and earlier and moment.stamp > earlier[0].stamp):  # else the last snapshot is the better copy
             warn_of_newer(place, newer, "the history is too short")
             return then, state

@@ -16,6 +16,7 @@ from dfs.client.folders import under
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listing
 from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.mirror.descent import lineage_of
 from dfs.client.sync.mirror.options import Setup, check_place, prefix_of
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
 from dfs.client.sync.options import S3, SCHEME
@@ -78,7 +79,8 @@ class FolderPlace:
     async def load(self) -> State | None:
         try:
             async with await self.client.open(self.prefix + STATE) as file:
-                return decode(await file.read_range(0, file.size), self.title, str(file.info.file_id))
+                info = file.info
+                return decode(await file.read_range(0, file.size), self.title, str(info.file_id), info.last_change_ms)
         except FileNotFound:
             return None
 
@@ -108,6 +110,11 @@ class FolderPlace:
     async def epoch(self) -> int:
         """The cluster's epoch, which changes with each recovery."""
         return epoch_of((await self.client.status()).term)
+
+    async def run_id(self) -> int:
+        """It changes whenever the cluster may have been put back.  0 if that is not known."""
+        lineage = await lineage_of(self.client)
+        return lineage.runs[-1].id if lineage else 0
 
     async def site(self) -> Site:
         status = await self.client.status()
@@ -151,7 +158,8 @@ class BucketPlace:
         def read() -> State:
             found = service.client.get_object(**at)
             can_be_promoted = GATEWAY_ID.fullmatch(found["ResponseMetadata"].get("HostId", ""))
-            return decode(found["Body"].read(), self.title, found["ETag"] if can_be_promoted else "")
+            saved_ms = int(found["LastModified"].timestamp()) * 1000 + 999  # the header has whole seconds
+            return decode(found["Body"].read(), self.title, found["ETag"] if can_be_promoted else "", saved_ms)
 
         try:
             return await service.run(read)
@@ -176,6 +184,9 @@ class BucketPlace:
 
     async def epoch(self) -> int:
         return -1
+
+    async def run_id(self) -> int:
+        return 0
 
     async def site(self) -> Site:
         service, url = self.bucket.service, urlsplit(self.bucket.service.url)

@@ -20,7 +20,7 @@ from dfs.client.sync.mirror.options import Setup, prefix_of
 from dfs.client.sync.mirror.places import FolderPlace, Place, comparison, open_place
 from dfs.client.sync.mirror.run import WATCH_EVERY
 from dfs.client.sync.mirror.settings import apply_settings
-from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State
+from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
 from dfs.protocol.messages import Moment
 from dfs.protocol.messages.folders import top_folder
@@ -172,7 +172,7 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
     async with setup.copy_cluster() as client:
         place = FolderPlace(setup, client, prefix, copy)
         state, undone = await _state_of(place), 0
-        saved_ms = (await client.stat(prefix + STATE)).last_change_ms
+        saved_ms = state.round_end_ms
         if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(place, state)):
             await ask(len(torn))
             ask = None

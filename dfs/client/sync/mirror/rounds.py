@@ -128,7 +128,7 @@ class Round:
     def next_state(self) -> State:
         """What the target is to say after a round without an obstacle."""
         mirror, found, peak = self._mirror, self._census, self._peak()
-        state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed)
+        state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
         if self.held:
             kept = found | census.decode(state.census) if self._later is None else found
             state = evolve(state, census=census.encode(kept), census_at=0)

@@ -11,14 +11,15 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.base import BaseClient
 from dfs.client.concurrency import after, at_most, gather, pause
-from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed
+from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
+from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.places import FolderPlace, Place, open_place
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
-from dfs.client.sync.mirror.state import State
+from dfs.client.sync.mirror.state import State, source_of
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
 from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
@@ -142,19 +143,20 @@ class Runner:
     async def _round(
         self, client: BaseClient, mirror: Mirror, place: Place, settings: dict[str, Any]
     ) -> tuple[Round, RoundResult]:
-        state, began = await self._load(mirror, place), self._reactor.seconds()
+        run_id, state, began = await place.run_id(), await self._load(mirror, place), self._reactor.seconds()
+        if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
+            await check_descent(client, mirror.name, state)
         step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
         self._has_begun, self._renews, retries = True, False, began >= self._retry_at
         try:
-            if state is None or state.added != mirror.added:
-                new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
-                await past.begin(place)
-                state = await place.save(evolve(new, files=mirror.round_files, version=state.version if state else ""))
+            state = await self._begin_at_target(client, mirror, place, state, settings)
             epoch = await place.epoch()
             state = evolve(state, position=state.position if state.is_of(epoch) else 0, own_epoch=epoch)
             work = Round(self._setup, client, mirror, await place.fenced(state), state, retries)
             await self._watched(work, client, mirror, place)
+            if await place.run_id() != run_id:  # the target may have been put back, and have lost what was copied
+                return await self._round(client, mirror, place, settings)
             keeps_past = mirror.report.keeps_past
             if work.obstacle is None:
                 version = latest.version if (latest := await self._load(mirror, place)) else ""
@@ -184,6 +186,27 @@ class Runner:
         self._observer.round_ended(result := work.result(self._reactor.seconds() - began))
         return work, result
 
+    async def _begin_at_target(
+        self, client: BaseClient, mirror: Mirror, place: Place, state: State | None, settings: dict[str, Any]
+    ) -> State:
+        """Before the round writes, the target's state gets a position of the source that covers the round's snapshot.
+        Raises CommandFailed if the target may be newer than the source."""
+        source = source_of(await check_descent(client, mirror.name, state))
+        if state is None or state.added != mirror.added:
+            new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
+            new = evolve(new, files=mirror.round_files, source=source, version=state.version if state else "")
+            await past.begin(place)
+            return await place.save(new)
+        if source != state.source:
+            state = evolve(state, source=source, ended_ms=state.round_end_ms)
+            try:
+                return await place.save(state)
+            except (PreconditionFailed, Unavailable):
+                raise
+            except DFSError:
+                pass  # the target may be full, and only the round's deletes can make room
+        return state
+
     async def _keep(self, work: Round, place: Place) -> bool | None:
         """Returns whether the target keeps a past.  A round may end just after a snapshot, so one more follows it."""
         found = await past.keep(place, work.is_finished)
@@ -196,7 +219,7 @@ class Runner:
         return found.is_kept
 
     async def _watched(self, work: Round, client: BaseClient, mirror: Mirror, place: Place) -> None:
-        """Run the round, but stop it if the mirror is removed or taken over, or if the target is promoted."""
+        """Run the round, unless the mirror is removed or taken over, the target promoted or the source put back."""
         ended: Deferred[None] = Deferred()
 
         async def copy() -> None:
@@ -210,7 +233,7 @@ class Runner:
                     return
                 with suppress(DFSError):  # the round finds an outage by itself
                     await self._find(client)
-                    await self._load(mirror, place)
+                    await check_descent(client, mirror.name, await self._load(mirror, place))
 
         await gather(self._reactor, (copy(), watch()))
 

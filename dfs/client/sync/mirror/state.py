@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import Factory, asdict, fields, frozen
 
+from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
 from dfs.runtime.errors import CommandFailed
 
 STATE = ".dfs-mirror.json"
@@ -18,6 +19,9 @@ FENCE = ".dfs-mirror.fence"
 OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 DELETE = -1  # in place of a size in ``owed``
+
+_ADDED = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0}
+"""The fields that older versions did not write."""
 
 
 class StateDamaged(CommandFailed):
@@ -40,6 +44,10 @@ class State:
         ``census_at``, unless that is 0.  Older versions wrote none, and counted markers among ``files`` and ``peak``.
     :ivar missing: how many of them the copy lacked when it was promoted, or -1.
     :ivar own_epoch: the Raft epoch of the target's cluster during that round, or -1 if it is not known.
+    :ivar source: a position of the source's lineage in hexadecimal, or "" if that is not known.  See descent.py.
+    :ivar ended_ms: 0 if the end of a round saved this.  Else its beginning did, and the last one ended at this time of
+        the target.
+    :ivar saved_ms: when the file that this was read from was written.  It is not stored.
     :ivar version: the file id or ETag of the file that this was read from.  It is not stored, and a save is refused if
         the file has changed since.  With "" a save replaces whatever is there.
     """
@@ -63,7 +71,19 @@ class State:
     census_at: int = 0
     missing: int = -1
     own_epoch: int = -1
+    source: str = ""
+    ended_ms: int = 0
+    saved_ms: int = 0
     version: str = ""
+
+    @property
+    def source_position(self) -> Lineage | None:
+        return LINEAGE_CODEC.decode(bytes.fromhex(self.source)) if self.source else None
+
+    @property
+    def round_end_ms(self) -> int:
+        """When the last round saved its result, by the target's clock."""
+        return self.ended_ms or self.saved_ms
 
     def is_of(self, epoch: int) -> bool:
         """
@@ -73,14 +93,18 @@ class State:
         return self.own_epoch in (-1, epoch)
 
     def encode(self) -> bytes:
-        stored = {name: value for name, value in asdict(self).items() if name != "version"}
+        stored = {name: value for name, value in asdict(self).items() if name not in ("saved_ms", "version")}
         return json.dumps({"format": FORMAT, **stored}, indent=1).encode()
 
 
-def decode(data: bytes, where: str, version: str = "") -> State:
+def source_of(lineage: Lineage | None) -> str:
+    return LINEAGE_CODEC.encode(lineage.position()).hex() if lineage else ""
+
+
+def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> State:
     """Parse a mirror's state file.  Raises CommandFailed."""
     try:
-        found = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1} | json.loads(data) | {"version": version}
+        found = _ADDED | json.loads(data) | {"version": version, "saved_ms": saved_ms}
         if found["format"] > FORMAT:
             raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
         state, blank = State(**{each.name: found[each.name] for each in fields(State)}), State("", "", "", 0, 0)
@@ -88,6 +112,8 @@ def decode(data: bytes, where: str, version: str = "") -> State:
             raise TypeError("a field has another type")
         if not all(map(str.isdecimal, state.census.split())):
             raise ValueError("the census is not made of numbers")
+        if (position := state.source_position) is not None and not position.runs:
+            raise ValueError("the position has no run")
     except (ValueError, TypeError, KeyError) as error:
         hint = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
         raise StateDamaged(f"{where}{STATE} is damaged", hint, 6) from error

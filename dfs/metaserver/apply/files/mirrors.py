@@ -17,7 +17,7 @@ from dfs.metaserver.tables.schema import MIRRORS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
 
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 
@@ -55,7 +55,7 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
     mirror = _named(state, command.name)
     if mirror.doubted == RESTORED:
         if command.count:  # the admin was shown deletes, and not that newer files at the target would be replaced
-            raise _waits(mirror)
+            raise waiting(mirror.name)
         return _begin_anew(state, mirror)
     if not command.always and not mirror.report.held_deletes:
         raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
@@ -73,19 +73,12 @@ def stop_all(state: Transaction) -> None:
         state.put(MIRRORS, name, evolve(_named(state, name), doubted=RESTORED))
 
 
-def _waits(mirror: Mirror) -> PreconditionFailed:
-    return PreconditionFailed(
-        f"the mirror {mirror.name} waits, because the metadata was recovered and its target may have newer files",
-        hint=f"fetch what you miss from the target, then run `dfs mirror confirm {mirror.name}`",
-    )
-
-
 def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
     _release(state, mirror, mirror.position)
     _release(state, mirror, mirror.round)
     new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
-    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0)
+    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0, doubted=new.added * state.has_level(7))
     state.put(MIRRORS, new.name, new)
     return new
 
@@ -94,8 +87,8 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
     mirror, step = _named(state, command.name), command.step
     if mirror.folder != command.folder:  # the user's rights were checked for the folder of the command
         raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")
-    if mirror.doubted == RESTORED and step is not MirrorStep.REPORT:
-        raise _waits(mirror)
+    if mirror.doubted == RESTORED and step not in (MirrorStep.REPORT, MirrorStep.WAIT):
+        raise waiting(mirror.name)
     if step in (MirrorStep.RENEW, MirrorStep.FINISH) and (command.runner != mirror.runner or not mirror.round):
         raise PreconditionFailed(f"another process has taken over the mirror {mirror.name}", hint="run only one")
     if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
@@ -110,6 +103,8 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
         _release(state, mirror, mirror.position)
         mirror = evolve(mirror, position=mirror.round, position_ms=mirror.round_ms, round=0, round_ms=0, held_at=0)
         mirror = evolve(mirror, confirmed=NEVER if mirror.confirmed == NEVER else 0)  # it held for this round only
+    elif step is MirrorStep.WAIT:
+        mirror = evolve(mirror, doubted=RESTORED)
     elif step is MirrorStep.DOUBT:
         mirror = evolve(mirror, doubted=state.stamp())
     elif step is MirrorStep.REPORT and (report := command.report) and not report.problem and state.has_level(6):

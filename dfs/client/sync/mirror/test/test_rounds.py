@@ -39,6 +39,7 @@ from dfs.simulation.world.host import World
 
 RUN = "run m dfs:b --from reader --interval 1"
 CHECK = "check m dfs:b --from reader"
+NEW = ("source", "ended_ms")  # in the state since 0.5.0
 SETTINGS = resolve(SHARED, {}, {"DFS_REPLICATION": "1"}, "", "")
 
 
@@ -125,7 +126,7 @@ class MirrorCase(SynchronousTestCase):
     def as_released(self, names):
         """Give the copy a state as the released version writes it."""
         state = json.loads(self.do(self.fs.read("b/" + STATE))) | {"files": names, "peak": names}
-        known = {key: state[key] for key in state.keys() - {"census", "census_at", "missing", "own_epoch"}}
+        known = {key: state[key] for key in state.keys() - {"census", "census_at", "missing", "own_epoch", *NEW}}
         self.put(STATE, content=json.dumps(known).encode(), folder="b/")
 
     def recover(self):

@@ -1,0 +1,53 @@
+"""Whether the source still has all that the target was given (S88).
+
+A source that was put back to a snapshot does not know that it was.  Its mirror would replace newer files by old ones.
+So the state keeps a position of the source's lineage, which covers all that was written to the target.
+"""
+
+from __future__ import annotations
+
+from dfs.client.base import BaseClient
+from dfs.client.sync.mirror.state import State
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.messages import Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import waiting
+from dfs.runtime.errors import CommandFailed
+
+
+async def lineage_of(client: BaseClient) -> Lineage | None:
+    """None while the cluster has servers of 0.4.0."""
+    try:
+        lineage = (await client.monitor.lineage()).lineage
+    except UnknownRequest:
+        return None
+    return lineage if lineage.has_runs else None
+
+
+def may_be_newer(state: State, mirror: Mirror, served: Lineage | None) -> bool:
+    """Whether the target may have changes that the source lacks, and no admin has given them up."""
+    is_anew = state.added != mirror.added
+    if is_anew and mirror.is_confirmed_anew:
+        return False
+    if state.source_position is not None:
+        return served is None or not contains(served, state.source_position)
+    if is_anew:  # servers of 0.4.0 do not tell a confirmation, after which stamps may be lower too
+        return served is not None and state.added > mirror.added
+    is_later = state.position_ms > max(mirror.position_ms, mirror.round_ms)
+    return state.position > max(mirror.position, mirror.round) or is_later
+
+
+async def check_descent(client: BaseClient, name: str, state: State | None) -> Lineage | None:
+    """The source's lineage.  If the target may be newer, this makes the mirror wait and raises CommandFailed.
+
+    :param state: it was loaded before the call, so another process cannot have taken it beyond what is read here.
+    """
+    mirror, served = (await client.mirrors.find(name)).mirror, await lineage_of(client)
+    if state is None or not may_be_newer(state, mirror, served):
+        return served
+    refusal = waiting(name)
+    if served is None:  # such servers cannot record it
+        hint = "fetch what you miss from the target, then run the command once with --once --take-over"
+        raise CommandFailed(refusal.message, hint)
+    await client.mirrors.move(mirror, 0, MirrorStep.WAIT)
+    raise CommandFailed(refusal.message, refusal.hint)
