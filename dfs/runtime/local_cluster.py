@@ -17,6 +17,7 @@ DEFAULT_FOLDER = "dfs-cluster"
 CLUSTER_FILE = "cluster.toml"
 
 KEY_FILE = "cluster.key"
+BESIDE_MINIO = ".dfs"  # the folder for dfs on a drive of MinIO, which takes any other one for a bucket
 DISK_FILE = "disk.json"
 """In each disk of `dfs serve`."""
 

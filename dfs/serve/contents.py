@@ -24,16 +24,15 @@ from dfs.protocol.security import sealing
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.security.ring_store import RingStore
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, KEY_FILE, METADATA
+from dfs.runtime.local_cluster import BESIDE_MINIO, CHUNKS, DISK_FILE, KEY_FILE, METADATA
 from dfs.runtime.owners import name_of
 from dfs.serve import record as records
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.record import KEY_FILES, RECORD_FILES, DiskRecord
-from dfs.serve.system import Folder, ISystem
+from dfs.serve.system import MINIO_FOLDER, Folder, ISystem
 
 T = TypeVar("T")
 
-MINIO_FOLDER = ".minio.sys"
 RECOVER_FILE = "recover.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 NO_KEY = "has no usable key: name another disk of its cluster as well, and the key is copied from there"
@@ -94,7 +93,7 @@ def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = N
         folder = system.find(path)
         path = folder.path
         if folder.inode is None:
-            return FolderContents(path, folder)
+            return FolderContents(path, folder, problem=_why_not_here(folder))
         names = set(folder.files.list_folder(folder.root))
         if names.isdisjoint(RECORD_FILES):
             is_unwritable = not names and not folder.is_writable
@@ -200,14 +199,25 @@ def _take_over(path: str) -> str:
     return f"if it is a disk of dfs that no other user serves, run `{_chown('-R', path=path)}`"
 
 
+def _why_not_here(folder: Folder) -> str:
+    if not folder.minio_drive:
+        return ""
+    hidden = os.path.join(folder.minio_drive, BESIDE_MINIO)
+    return f"lies in a drive of MinIO, which would show it as an empty bucket and could erase it: name {hidden}"
+
+
 def _why_unusable(folder: Folder, names: set[str]) -> str:
     strangers, path = names - {"lost+found", ".snapshots", ".zfs"}, folder.path
     if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
         strangers -= {f"{name}{end}" for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE) for end in ("", ".new")}
     if CHUNKS in strangers and KEY_FILE in strangers:
         return f"has lost its {DISK_FILE}: {records.KEEP}"
+    hidden = os.path.join(path, BESIDE_MINIO)
+    if BESIDE_MINIO in strangers:
+        return f"has a folder of dfs in it: name {hidden}"
+    if folder.minio_drive:
+        return _why_not_here(folder)
     if MINIO_FOLDER in strangers:
-        hidden = os.path.join(path, ".dfs")  # MinIO would show any other name as a bucket
         return (
             f"holds MinIO's data, which dfs cannot read and has not changed: serve an empty folder, such as {hidden},"
             " run MinIO beside it, and copy everything with `dfs import http://MINIO:PORT`"

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
+from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve.admission import MISSING, ON_HOST, UNMOUNTED, UNMOUNTED_ON_HOST
 from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
@@ -37,8 +40,19 @@ def report(
     ]
     unused += [UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True) for path in kept]
     unused += [UnusedFolder(_text(path), _text(f"{path} {why}", MAX_SENTENCE)) for path, why in too_small.items()]
+    unused += [
+        UnusedFolder(_text(seen.path), _text(_exposed(seen.path, drive), MAX_SENTENCE), is_exposed=True)
+        for disk, _ in machine.in_use()
+        if (seen := disk.contents) and seen.record and seen.folder and (drive := seen.folder.minio_drive)
+    ]
     labels = tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS])
     return ReportDisks(machine.shown_host, *labels, tuple(unused[:MAX_LABELS]))
+
+
+def _exposed(path: str, drive: str) -> str:
+    hidden = os.path.join(drive, BESIDE_MINIO)
+    command = shlex.join(["mv", "-T", path, hidden])
+    return f"MinIO can erase {path}, which it takes for a bucket: stop dfs, run `{command}`, and serve that folder"
 
 
 def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:

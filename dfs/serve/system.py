@@ -7,6 +7,7 @@ import fcntl
 import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from pathlib import PurePath
 from typing import Protocol
 
 from attrs import frozen
@@ -15,10 +16,12 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
 from dfs.runtime.address import Address
+from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve import mounts, network
 from dfs.serve.mounts import FileSystem, Hardware
 
 SERVED = "served.json"
+MINIO_FOLDER = ".minio.sys"
 
 
 @frozen
@@ -28,6 +31,7 @@ class Folder:
     :ivar path: without symbolic links.
     :ivar inode: device and inode, None if it is missing. It changes when another file system is mounted there.
     :ivar root: the folder's path for ``files``.
+    :ivar minio_drive: the drive of a MinIO that sees this folder as a bucket or a part of one, or "".
     """
 
     path: str
@@ -36,6 +40,7 @@ class Folder:
     files: IDisk
     root: str
     is_writable: bool = True
+    minio_drive: str = ""
 
 
 @frozen
@@ -86,13 +91,13 @@ class RealSystem:
     def find(self, path: str) -> Folder:
         with translated(path):
             path = os.path.realpath(path)
-            file_system = mounts.file_system_of(path)
+            file_system, drive = mounts.file_system_of(path), _minio_drive(path)
             try:
                 status = os.stat(path)
             except FileNotFoundError:
-                return Folder(path, file_system, None, RealDisk(), path)
+                return Folder(path, file_system, None, RealDisk(), path, minio_drive=drive)
         is_writable = os.access(path, os.W_OK | os.X_OK)
-        return Folder(path, file_system, (status.st_dev, status.st_ino), RealDisk(), path, is_writable)
+        return Folder(path, file_system, (status.st_dev, status.st_ino), RealDisk(), path, is_writable, drive)
 
     def lock(self, folder: Folder) -> LockedFolder:
         if folder.inode is None:
@@ -143,6 +148,13 @@ class RealSystem:
 
     def why_not_free(self, place: Address) -> str:
         return network.why_not_free(place)
+
+
+def _minio_drive(path: str) -> str:
+    for each in (folder := PurePath(path), *folder.parents):
+        if not each.name.startswith(BESIDE_MINIO) and os.path.isdir(each.parent / MINIO_FOLDER):
+            return str(each.parent)
+    return ""
 
 
 def _has_ended(pid: str) -> bool:

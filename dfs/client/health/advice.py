@@ -25,7 +25,7 @@ from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import METADATA, is_metadata_disk
+from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA, is_metadata_disk
 from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5
@@ -59,6 +59,9 @@ CURES = {
     ),
     ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
     ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
+    ProblemKind.EXPOSED_FOLDER: Advice(
+        "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
+    ),
     ProblemKind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
 }
 START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
@@ -96,6 +99,9 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
         servers = {each.server for each in space.filled}
         filled = [disk for disk in layout.disks if disk.name in servers]
+        if any(disk.path.endswith(f"/{BESIDE_MINIO}") for disk in filled):
+            text = "If MinIO holds the space, `dfs import --move` frees it."
+            return Advice(text, "Do not delete its objects by hand: an import may follow that."), add
         what = f"what other programs have stored on {_disks_named(filled, layout)}."
         if space.other > sum(disk.used for disk in filled):
             return Advice(f"Move or remove {what}", joined(HANDS_OFF, holders)), add_disk(layout, "Or add a disk.")

@@ -63,11 +63,12 @@ def _folders(leader: Leader) -> dict[str, str]:
     return found
 
 
-def _unused(leader: Leader, is_set_aside: bool = False) -> dict[str, str]:
+def _unused(leader: Leader, is_set_aside: bool = False, is_exposed: bool = False) -> dict[str, str]:
     since = leader.services.seconds() - REPORT_LASTS
     leader.unused_folders = {host: report for host, report in leader.unused_folders.items() if report[0] > since}
     reported = ((host, each) for host, (_, folders) in leader.unused_folders.items() for each in folders)
-    return {f"{host}:{each.path}": each.sentence for host, each in reported if each.is_set_aside == is_set_aside}
+    wanted = (pair for pair in reported if (pair[1].is_set_aside, pair[1].is_exposed) == (is_set_aside, is_exposed))
+    return {f"{host}:{each.path}": each.sentence for host, each in wanted}
 
 
 FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
@@ -77,5 +78,6 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.REPLACED_FOLDER: _folders,
     ProblemKind.UNUSED_FOLDER: _unused,
     ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
+    ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
 }
 """Each gives the sentences of its kind of alarm, by subject."""

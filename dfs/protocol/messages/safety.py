@@ -50,6 +50,7 @@ class ProblemKind(enum.StrEnum):
     OUTDATED_FOLDER = "outdated-folder"  # the chunk server
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
+    EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
     DRAIN = "drain"  # the chunk server
     SLOW_LINK = "slow-link"  # the chunk server
@@ -96,11 +97,12 @@ def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
 @record
 class UnusedFolder:
     """A folder that `dfs serve` was given and cannot use, or metadata that it has set aside.  ``sentence`` names it and
-    says why."""
+    says why.  A folder that ``is_exposed`` is used, but MinIO could erase it."""
 
     path: Annotated[str, Text(MAX_LABEL)]
     sentence: Sentence
     is_set_aside: bool = False
+    is_exposed: Annotated[bool, Since(7)] = False
 
 
 def nothing_mounted(path: str) -> str:

@@ -5,8 +5,10 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.serve.admission import Surroundings, objection, replaced_by
+from dfs.serve.contents import look
 from dfs.serve.mounts import FileSystem, find, listed_in_fstab
 from dfs.serve.record import KnownDisk
+from dfs.serve.system import RealSystem
 
 ROOT = FileSystem("/", "system")
 MOUNTINFO = r"""20 1 0:901 / / rw - ext4 /dev/root rw
@@ -98,3 +100,16 @@ class AdmissionTests(SynchronousTestCase):
         path = Path(self.mktemp())
         path.write_text("# x /old\nUUID=1 / ext4\nUUID=2 none swap\n\nLABEL=d /srv/my\\040disk/ xfs nofail 0 2\n")
         self.assertEqual(listed_in_fstab(str(path)), {"/srv/my disk"})
+
+
+class MinioTests(SynchronousTestCase):
+    def test_drives_of_minio(self):
+        """Only .dfs is taken on a drive of MinIO, whether the folder exists or not, and it is named ever after."""
+        drive = Path(self.mktemp()).resolve()
+        for name in ".minio.sys", "empty":
+            (drive / name).mkdir(parents=True)
+        for name in "", "dfs", "empty", "bucket/.dfs":
+            self.assertIn(f"{drive}/.dfs", look(RealSystem(), str(drive / name), None).problem)
+        self.assertTrue(look(RealSystem(), f"{drive}/.dfs", None).is_empty)
+        (drive / ".minio.sys").rename(drive / ".dfs")
+        self.assertIn(f"name {drive}/.dfs", look(RealSystem(), str(drive), None).problem)

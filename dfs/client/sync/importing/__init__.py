@@ -5,6 +5,7 @@ doc/adr/import.md has the design.  Like a sync, it prints and parses nothing.
 options   what is asked for, and what the caller is told
 run       one run: survey, copy, compare
 bucket    those three steps for one bucket
+room      whether it fits
 record    what a folder remembers of its import
 listing   what the source says about versions
 source    the requests for that

@@ -24,6 +24,7 @@ from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
 from dfs.client.sync.s3 import FromBucket
 from dfs.protocol.messages import Rule
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Provenance
 from dfs.runtime.units import format_size
 
@@ -33,7 +34,8 @@ def _digest(value: object) -> str:
 
 
 class BucketImport:
-    """Call ``survey``, ``copy`` and ``compare``, in this order.  They raise DFSError if the whole bucket fails.
+    """Call ``survey``, ``decide_on_deletions``, ``copy`` and ``compare``, in this order.  They raise DFSError if the
+    whole bucket fails.
 
     :param made_ms: when the bucket was made at the source, or 0.
     :ivar totals: of the survey, and later of the comparison.
@@ -45,13 +47,16 @@ class BucketImport:
         self._record = ImportRecord(int.from_bytes(route.runtime.entropy(8)) or 1, made_ms)
         self._source = SourceBucket(route.bucket, False, False)
         self._wanted: list[tuple[Setting[Any], Any]] = []
-        self._exists = False
+        self._exists = self._follows = False
+        self.scheme = Scheme.copies(1)
         self.totals = Totals()
 
-    async def survey(self) -> None:
-        """Read both sides, and tell what is to be copied."""
+    async def survey(self, default: Scheme) -> None:
+        """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
         folder, made_ms = await self._client.folders.info(self._folder), self._record.made_ms
         self._exists, record = folder.exists, ImportRecord.of(folder.settings.properties) or self._record
+        policy = None if self._options.transfer.replication else folder.settings.policy
+        self.scheme = policy.scheme if policy else default
         if made_ms and record.made_ms not in (0, made_ms) and not self._options.force:
             message = "it was imported from another bucket of this name, or the source has made it anew"
             raise FileExists(message, f"check the address; {FORCE}")
@@ -66,7 +71,12 @@ class BucketImport:
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
         self._observer.tell(f"{self.name}: {', '.join(steps)}")
-        if found.is_mass_delete and not self._options.delete:
+
+    def decide_on_deletions(self, keeps_trash: bool) -> None:
+        """On full disks the owner may have deleted at the source to make room, and the trash would not undo that."""
+        found = self.totals
+        self._follows = keeps_trash and not found.is_mass_delete
+        if found.gone and not (self._follows or self._options.delete):
             gone = f"{count(found.gone, 'version')} with {format_size(found.gone_bytes)}"
             message = f"{self.name}: the source has deleted {gone}. That may be a mistake, so they stay here"
             self._observer.warn(message, "add --delete to delete them here too")
@@ -100,7 +110,7 @@ class BucketImport:
             )
 
     def _may_delete(self, so_far: Totals) -> bool:
-        return self._options.delete or not (self.totals.is_mass_delete or so_far.has_many_gone)
+        return self._options.delete or (self._follows and not so_far.has_many_gone)
 
     async def _pass(self) -> VersionImport:
         source, folders = self._source, self._client.folders
@@ -108,7 +118,7 @@ class BucketImport:
         planner = Planner(
             self._folder, self._record.import_id, source.has_versions, source.has_locks, rules, self._options.force
         )
-        return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held))
+        return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 
     # ---- settings
 

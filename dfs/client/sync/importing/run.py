@@ -9,19 +9,22 @@ from typing import TYPE_CHECKING
 from attrs import evolve
 
 from dfs.client.base import BaseClient
+from dfs.client.concurrency import pause
 from dfs.client.errors import ClusterFull, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
+from dfs.client.sync.importing.room import TOO_FULL, Space
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.units import format_size
 
 if TYPE_CHECKING:
     from dfs.client.sync.bucket import Service
     from dfs.client.sync.importing.bucket import BucketImport
+
+SPACE_TRIES = 60  # a second apart; a new leader hears from the disks, or calls them dead, within that time
 
 
 async def run_import(
@@ -41,6 +44,8 @@ async def run_import(
 
         try:
             return await _Import(client, service, options, runtime, observer).run()
+        except ClusterFull as error:  # the cluster's own advice may be to delete at the source
+            raise ClusterFull(error.message, TOO_FULL) from error
         except DFSError as error:
             if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
                 raise
@@ -57,9 +62,11 @@ class _Import:
 
     async def run(self) -> ImportResult:
         options, names = self._options, await self._open()
-        await self._each(lambda bucket: bucket.survey())
+        scheme = (await self._space()).scheme
+        await self._each(lambda bucket: bucket.survey(scheme))
         has_work = any(bucket.totals.has_work for bucket in self._buckets)
-        await self._check_room(total := sum(bucket.totals.missing_bytes for bucket in self._buckets))
+        await self._check_room()
+        total = sum(bucket.totals.missing_bytes for bucket in self._buckets)
         meter = Meter(self._runtime.reactor.seconds, total, self._observer.progress)
         await self._each(lambda bucket: bucket.copy(meter.advance))
         if not options.buckets:
@@ -118,15 +125,19 @@ class _Import:
                 self._observer.failed(bucket.name, error)
                 self._buckets.remove(bucket)
 
-    async def _check_room(self, total: int) -> None:
-        """
-        Warn if ``total`` bytes may not fit.  This does not refuse, since the room is an estimate and the trash may
-        yield.
-        """
-        room = (await self._client.monitor.health()).room if total else None
-        if room is not None and total > room.fits:
-            message = f"{format_size(total)} are to be copied, but only about {format_size(room.fits)} fit"
-            self._observer.warn(message, "add a disk; an import that stops can be continued")
+    async def _space(self) -> Space:
+        for _ in range(SPACE_TRIES):
+            if space := Space.of(await self._client.monitor.health(False, self._options.transfer.replication)):
+                return space
+            await pause(self._runtime.reactor, 1.0)
+        raise Unavailable("the cluster does not tell how much room it has", "see `dfs status`, and run this again")
+
+    async def _check_room(self) -> None:
+        """Raises ClusterFull if the copy does not fit."""
+        space, cost = await self._space(), sum(bucket.totals.cost for bucket in self._buckets)
+        space.check_copy(cost)
+        for bucket in self._buckets:
+            bucket.decide_on_deletions(space.keeps_trash(cost))
 
     async def _users(self) -> None:
         from dfs.client.sync.importing.settings import ADMIN_API

@@ -31,10 +31,12 @@ from dfs.client.sync.bucket import Download, Replaced
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
 from dfs.client.sync.importing.options import FORCE, ImportObserver
 from dfs.client.sync.importing.plan import Plan, Planner, in_force
+from dfs.client.sync.importing.room import cost_of
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.route import SMALL
 from dfs.client.sync.s3 import Arrival, FromBucket
 from dfs.protocol.messages import Retention, Version
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHECKSUM, NOTHING, Provenance
 from dfs.runtime.locks import Semaphore
 
@@ -48,6 +50,7 @@ class Totals:
     The sums over the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others
     versions.
 
+    :ivar cost: what the missing versions would take on the disks.
     :ivar unlisted: how many imported names the source still serves, but no longer lists.
     """
 
@@ -55,6 +58,7 @@ class Totals:
     outdated: int = 0
     missing: int = 0
     missing_bytes: int = 0
+    cost: int = 0
     gone: int = 0
     gone_bytes: int = 0
     expired: int = 0
@@ -64,11 +68,12 @@ class Totals:
     unlisted: int = 0
     an_unlisted_key: str = ""
 
-    def add(self, plan: Plan) -> None:
+    def add(self, plan: Plan, scheme: Scheme) -> None:
         self.same += len(plan.same)
         self.outdated += len(plan.outdated)
         self.missing += len(plan.missing)
         self.missing_bytes += sum(each.size or 0 for each in plan.missing)
+        self.cost += sum(cost_of(each.size or 0, scheme) for each in plan.missing)
         self.gone += len(plan.gone)
         self.gone_bytes += sum(each.info.size for each in plan.gone if each.info)
         self.expired += plan.expired
@@ -103,14 +108,16 @@ class VersionImport:
     """One pass over a bucket.  What fails for one name is told to the observer.
 
     :param has_past: the folder keeps deleted files, which show what applications have deleted.
+    :param scheme: that of its new files.
     """
 
     def __init__(
-        self, source: SourceBucket, route: FromBucket, planner: Planner, observer: ImportObserver, has_past: bool
-    ) -> None:
+        self, source: SourceBucket, route: FromBucket, planner: Planner, observer: ImportObserver, has_past: bool,
+        scheme: Scheme,
+    ) -> None:  # fmt: skip
         self._source, self._route, self._planner, self._observer = source, route, planner, observer
         self._client, self._folder, self._service = route.client, route.prefix, source.bucket.service
-        self._has_past = has_past
+        self._has_past, self._scheme = has_past, scheme
         self._large = Semaphore(route.options.at_once)
         self._totals = Totals()
 
@@ -167,7 +174,7 @@ class VersionImport:
                     self._totals.unlisted += 1
                     self._totals.an_unlisted_key = name.key
                     return
-                self._totals.add(plan)
+                self._totals.add(plan, self._scheme)
                 await visit(name, plan)
             except (Unavailable, ClusterFull):
                 raise

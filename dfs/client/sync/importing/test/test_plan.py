@@ -11,6 +11,7 @@ from dfs.client.sync.importing.plan import Plan, Planner
 from dfs.client.sync.importing.versions import Totals
 from dfs.client.sync.objects import with_receipt
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Version
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileSpec, Lock, LockMode, Properties, Provenance
 from dfs.runtime.errors import UsageError
 
@@ -113,7 +114,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_rules_may_change(self):
         """What the survey took for expired is looked at again after the settings were made."""
-        (totals := Totals()).add(plan("n", "", rules=(ExpiryRule("b/", 1000),), has_versions=False))
+        (totals := Totals()).add(plan("n", "", rules=(ExpiryRule("b/", 1000),), has_versions=False), Scheme(1, 0))
         self.assertEqual((totals.differing, totals.has_work), (0, True))
 
     def test_bucket_names(self):

@@ -1,0 +1,107 @@
+"""Whether an import fits on the disks, and what MinIO has there.  Pure.
+
+All sizes are bytes on the disks, with copies and parity, unless a name says otherwise.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+
+from attrs import evolve, frozen
+
+from dfs.client.errors import ClusterFull
+from dfs.client.health import Health
+from dfs.client.health.layout import Disk
+from dfs.client.health.room import fitting
+from dfs.client.sync.importing.listing import BadAnswer
+from dfs.disk.marks import marks_of
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import PIECE
+from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.runtime.units import format_size
+
+KEPT_PART = 50
+"""One part in so many of each disk is left to the source, whose applications may still write there."""
+
+TOO_FULL = "add a disk; if MinIO is on these disks, --move frees its space. Do not delete objects there to make room"
+
+
+def cost_of(size: int, scheme: Scheme) -> int:
+    """What a file of ``size`` bytes takes.  Small files are never coded."""
+    return int(size * (scheme.overhead if size > PIECE else scheme.written_copies))
+
+
+@frozen
+class Drives:
+    """MinIO's drives, each as its size and its free bytes.  Its objects survive the loss of ``parity`` of them."""
+
+    spaces: tuple[tuple[int, int], ...] = ()
+    parity: int = 0
+    per_set: int = 1
+
+    @classmethod
+    def parse(cls, info: bytes) -> Drives:
+        """Read the answer to MinIO's ``admin/v3/info``.  Raises BadAnswer."""
+        try:
+            found = json.loads(info)
+            drives = [drive for server in found["servers"] for drive in server["drives"]]
+            spaces = tuple((int(each.get("totalspace", 0)), int(each.get("availspace", 0))) for each in drives)
+            parity = max(0, int(found["backend"].get("standardSCParity") or 0))
+            per_set = int((found["backend"].get("totalDrivesPerSet") or [len(drives)])[0])
+            return cls(spaces, parity, max(per_set, parity + 1))
+        except (ValueError, TypeError, LookupError, AttributeError, OverflowError, RecursionError):
+            raise BadAnswer("the source does not describe its drives as MinIO does") from None
+
+    def has(self, disk: Disk) -> bool:
+        """Whether a disk of dfs is one of them.  Containers hide the paths, so equal space counts too."""
+        free, slack = disk.free + marks_of(disk.size).uploads, disk.size // 16
+        is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
+        return is_alike or os.path.basename(disk.path).startswith(BESIDE_MINIO)
+
+    def share(self, size: int) -> int:
+        """What each drive holds of objects with ``size`` bytes."""
+        return size * self.per_set // (self.per_set - self.parity) // max(1, len(self.spaces))
+
+
+@frozen
+class Space:
+    """The working disks, and the scheme of new files in a folder without a setting."""
+
+    disks: Sequence[Disk]
+    scheme: Scheme
+
+    @classmethod
+    def of(cls, health: Health) -> Space | None:
+        """None while a new leader has not heard from all disks."""
+        if health.room is None or not health.layout.has_all_reports:
+            return None
+        return cls([disk for disk in health.layout.disks if disk.is_working], health.room.written)
+
+    def room(self, drives: Drives | None = None, erased: int = 0) -> int:
+        """What an import may take, once objects with ``erased`` bytes are gone from MinIO's ``drives``."""
+
+        def free(disk: Disk) -> int:
+            gain = drives.share(erased) if drives and drives.has(disk) else 0
+            return disk.free + gain - max(0, disk.size // KEPT_PART - marks_of(disk.size).uploads)
+
+        return self._fitting([free(disk) for disk in self.disks])
+
+    def keeps_trash(self, cost: int) -> bool:
+        """Whether the trash would still have room after so much was stored."""
+        marks = [marks_of(disk.size) for disk in self.disks]
+        free = [disk.free - (mark.quarantine - mark.uploads) for disk, mark in zip(self.disks, marks, strict=True)]
+        return cost < self._fitting(free)
+
+    def check_copy(self, cost: int) -> None:
+        """Raises ClusterFull unless so much fits beside the source."""
+        if cost > (room := self.room()):
+            raise ClusterFull(f"the copy does not fit: {self.lack(cost, room)}", TOO_FULL)
+
+    def lack(self, cost: int, room: int) -> str:
+        return f"with its redundancy it takes {format_size(cost)}, and there is room for {format_size(room)}"
+
+    def _fitting(self, free: Sequence[int]) -> int:
+        disks = [evolve(disk, free=max(0, each)) for disk, each in zip(self.disks, free, strict=True)]
+        return int(fitting(self.scheme, disks) * self.scheme.overhead) if disks else 0
