@@ -132,7 +132,7 @@ class Disk:
         """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
-        is_asked = (self._wants_log and self.is_present) or (is_unsaved and not self.failure)
+        is_asked = (self._wants_log and self.is_present) or self._unwanted or (is_unsaved and not self.failure)
         if self._busy_since is None and (now >= self._next_look or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)

@@ -400,12 +400,17 @@ class Machine:
         self._tell(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
         self.recoveries_followed += 1
         self.is_led = False
-        self.add_rivals(self.notes.members.values())
-        self.note(epoch=epoch, members=self.with_local_addresses(members), is_founding=False)
+        self.change_side(epoch, self.with_local_addresses(members))
+
+    def change_side(self, epoch: int, members: Mapping[str, str]) -> None:
+        """The former members are asked for a while, so that their machines learn of it."""
+        former = self.notes.members
+        self.note(epoch=epoch, members=members, is_founding=False)
+        self.add_rivals(former.values())
 
     def add_rivals(self, addresses: Iterable[str]) -> None:
         """Those of this machine are left out, because its disks show their sides."""
-        for address in addresses:
+        for address in (each for each in addresses if each not in self.notes.members.values()):
             if parse_address(address).host != self.host and len(self.rivals) < MAX_META_MEMBERS:
                 self.rivals[address] = self._runtime.reactor.seconds()
 

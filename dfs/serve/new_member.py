@@ -90,9 +90,7 @@ async def make(
     await _saved(machine, disk)
     machine.add_member(disk)
     disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=done.epoch)
-    machine.add_rivals(machine.notes.members.values())
-    members = {name: str(Address(machine.host, disk.record.member_port))}
-    machine.note(epoch=done.epoch, members=members, is_founding=False)
+    machine.change_side(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
     try:
         await disk.lane.run(restore.install, place)

@@ -171,7 +171,7 @@ class Sides:
         """Otherwise it may be a member that was put back, and leads a side of its own under the same epoch."""
         machine = self._machine
         is_alike = report.node == leader and {each.name for each in report.members} == machine.notes.members.keys()
-        return is_alike and not lacks(report.lineage, machine.memory.position)
+        return is_alike and not report.parted and not lacks(report.lineage, machine.memory.position)
 
     async def _ask_all(self, status: dict[str, Any]) -> list[LineageReport]:
         """Each member that is asked learns where our members are, so that its machine comes to the same result."""

@@ -244,6 +244,8 @@ class Steward:
             scheme, is_busy = await self._choose_scheme(client, nodes, backups, may_change=False), True
         if members.leader == members.node and not is_adding:
             is_busy |= await self._move_members(client, nodes, members)
+        in_use = machine.in_use()  # a folder that is being set aside may be deleted in the next round
+        is_busy |= any(disk.saved and disk.saved.member != own.member and not disk.problem for disk, own in in_use)
         if self._has_grown and not is_busy:
             await self._spread(client, nodes)
         if backups is not None and machine.is_local(members.leader or "") and not is_adding:

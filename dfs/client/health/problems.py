@@ -310,7 +310,7 @@ class _Finder:
             todo = tuple(advice.for_alarm(kind, subject, layout))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 sentence, _, sides = sentence.partition(": ")
-                where = joined(sides and f"{sides}.", where)
+                subject, where = "", joined(sides and f"{sides}.", where)  # it stays one when a better witness is found
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
 
 

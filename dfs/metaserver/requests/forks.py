@@ -10,7 +10,6 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
-from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.raft.interfaces import RaftStatus
 
 RIVALS_LAST = 20.0  # seconds; a machine that follows other members asks more often
@@ -41,16 +40,13 @@ class ForkRequests:
             return report
         if not set(request.rivals) <= set(members.values()):
             self._rivals = now + RIVALS_LAST, request.rivals
-        parted = tuple(services.descent.parted)
-        rivals = [members[name] for name in parted if name in members]
-        rivals += self._rivals[1] if now < self._rivals[0] else ()
         return evolve(
             report,
             forks=machine.lineage_record.forks,
             overruled=machine.lineage_record.overruled,
             members=tuple(m.MetaMember(name, address) for name, address in members.items()),
-            parted=parted,
-            rivals=tuple(dict.fromkeys(rivals))[:MAX_META_MEMBERS],
+            parted=tuple(services.descent.parted),
+            rivals=self._rivals[1] if now < self._rivals[0] else (),
         )
 
     async def witness(self, request: m.ReportWitness) -> m.Done:

@@ -42,7 +42,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_DAMAGED = "metadata-damaged"  # the member
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none; releases before 0.5.0 raise it in the place of FORKED
-    FORKED = "forked"  # the witness of the other side: HOST:PATH, a server, or none
+    FORKED = "forked"  # the witness of the other side: HOST:PATH, a server, or none; of a problem, none
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
     READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
     CLOCK = "clock"  # none

@@ -50,7 +50,7 @@ class PutBackTests(ForkCase):
         """The served side goes on, and one problem shows both.  No id is issued twice (S85)."""
         nas = self.two_of_three_put_back()
         (problem,) = self.do(self.owner.health()).problems
-        self.assertEqual((problem.kind, problem.subject), (ProblemKind.FORKED, f"{nas.host.ip}:/mnt/3/{SET_ASIDE}"))
+        self.assertIn(f"{nas.host.ip}:/mnt/3/{SET_ASIDE} holds changes", problem.effect)
         self.assertRegex(problem.sentence, r"forked at 2023-11-14 .* has made 2 changes until .* served one 1 change")
         self.assertEqual(self.names(), ["files/00", "files/02"])
         self.finish()
