@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.keys import DiskKeys
+from dfs.disk.overlay import OverlayDisk
 from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.lineage_file import NOTHING, MemberLineage
@@ -161,7 +162,7 @@ class Disk:
             self._last_seen = self._runtime.reactor.seconds()
 
     async def _read_lineages(self, seen: FolderContents, is_new: bool) -> None:
-        """Logs are only opened under the disk's lock, and each at most once unless its member runs."""
+        """Each log is read at most once, unless its member runs.  A disk that is not in use stays as it is."""
         if seen.folder is None or seen.record is None:
             return
         files, root, is_locked = seen.folder.files, seen.folder.root, seen.inode == self._inode
@@ -170,11 +171,12 @@ class Disk:
         if is_new and seen.has_metadata and not is_locked:
             lineage = await self.lane.run(lineage_file.read_file, files, f"{root}/{METADATA}")
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
-        reads_log, self._wants_log = self._wants_log and is_locked, False
-        for name in sorted(names) if is_locked else ():
-            if reads_log if name == METADATA else name not in found:
-                found[name] = await self.lane.run(lineage_file.read_member, files, f"{root}/{name}")
-        self.lineages, self.is_log_read = found, self.is_log_read or reads_log
+        reads_log, self._wants_log = self._wants_log, False
+        for name in sorted(names):
+            if reads_log if name == METADATA else is_locked and name not in found:
+                view = files if is_locked else OverlayDisk(files)
+                found[name] = await self.lane.run(lineage_file.read_member, view, f"{root}/{name}")
+        self.lineages, self.is_log_read = found, (self.is_log_read and not is_new) or reads_log
 
     def _delete(self, name: str, judged: MemberLineage | None) -> None:
         """The owner may have put another folder there.  What a crash leaves of it must not look like a member."""

@@ -460,8 +460,8 @@ class Machine:
         is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
         others = {parse_address(at).port for name, at in self.notes.members.items() if name != record.member}
         is_taken = record.member not in self.notes.members and record.member_port in others  # it was replaced meanwhile
-        is_taken |= any(other.member_port == record.member_port for _, other in self.in_use())
-        if record.member and (is_taken or (is_alone and not self._is_free(record.member_port))):
+        is_taken |= record.member_port in (each.member_port for _, each in self.in_use() if self.is_of_our_side(each))
+        if self.is_of_our_side(record) and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
         if record.has_chunks and disk.path == self.options.metadata:
             self._tell(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
@@ -546,6 +546,7 @@ class Machine:
                 self._use(disk, seen.record)
         for disk in self.unused_twins():
             twin = self._twin_in_use(disk)
+            disk.read_log()
             if twin is not None and twin.record is not None and not twin.is_busy and self._goes_before(disk, twin):
                 if self._is_chosen(disk) or twin.record.member in self.held_back:  # or it may have gone on meanwhile
                     twin.release()

@@ -46,14 +46,17 @@ from dfs.protocol.messages import (
     Fork,
     GetChunk,
     GetLineage,
+    GetStatus,
     HeldReplica,
     LineageReport,
     ListReplicas,
+    ProblemKind,
     Recipe,
     Recovered,
     RecoverFile,
     RecoverRecipe,
     ReplicaPage,
+    Status,
 )
 from dfs.protocol.messages.forks import MAX_FORKS, with_witness
 from dfs.protocol.messages.recipes import recipe_codec
@@ -235,7 +238,7 @@ class Rebuild:
         """
         Run the rebuild and return its Report.  Raises DFSError, before any change, if the cluster is not fit for it.
 
-        In a cluster with an open fork, it adds the files of the other side and ends the fork.
+        In a cluster with an open fork or with unknown replicas, it adds the files of those, and ends the fork.
 
         :param known_below: the metadata was restored from a state that knew all about the files with lower ids.
         :param unknown: the exceptions among those.
@@ -290,9 +293,17 @@ class Rebuild:
             is_new = with_witness(served.forks, lineage, witness) != served.forks
             if is_new and not any(evolve(fork, is_given_up=True).settles(witness) for fork in forks):
                 forks.append(witness)
+        if known_below is None and not forks and await self._has_unknown_replicas(metadata):
+            return (), 1
         merged = forks if known_below is None else given_up
         first_id = min((parting(lineage, fork.lineage).first_id for fork in merged), default=0)
         return tuple(forks[:MAX_FORKS]), first_id if known_below is None or first_id < known_below else 0
+
+    async def _has_unknown_replicas(self, metadata: LeaderCaller) -> bool:
+        """They may be of a side that no witness has shown, because a position is written only now and then."""
+        status = await self._tell(metadata, GetStatus())
+        alarms = status.typed_alarms if isinstance(status, Status) else ()
+        return any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms)
 
     async def _close(self, metadata: LeaderCaller) -> None:
         await self.close()

@@ -393,13 +393,9 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
         mount = "If the old disk is not mounted, mount it"
         mount += "." if is_served else ", and start its server again."
         return [Advice(mount), Advice("If it is lost, forget it.", commands=(("dfs", "node", "remove", subject),))]
-    if kind is ProblemKind.UNKNOWN_REPLICAS and is_served:
-        text = "If this disk was missing during a `--recover`, `dfs rebuild --dir DISK` adds its files."
-        return [
-            Advice(text, "In other cases no command brings them back. To free the space, retire and erase the disk.")
-        ]
     if kind is ProblemKind.UNKNOWN_REPLICAS:
-        return [Advice("`dfs rebuild` finds their files only if all metadata was lost.")]
+        reason = "Files that were deleted may be among them. Delete again what you do not want."
+        return [Advice("Add the files that they belong to.", reason, (("dfs", "rebuild"),))]
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
         how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/machines.md)"
         return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]

@@ -102,7 +102,7 @@ class DamageRequests:
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
         roster.note_version(report)
-        name = roster.name(report.node)
+        name = peer.name  # a member that has just joined may not know its number yet
         if sentence := disk_alarm(name, report, self._services.config.dead_after):
             alarms.set(m.ProblemKind.DISK, name, sentence, server=report.node)
         else:

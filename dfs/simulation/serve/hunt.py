@@ -11,7 +11,6 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import DFSError
-from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import CHUNKS, disk_of, is_metadata_disk
@@ -167,8 +166,7 @@ class Hunt:
                 await self._unplug_twins()
             elif complaint == UNKNOWN and not has_rebuilt:
                 has_rebuilt = True
-                with suppress(Forbidden):  # there was neither a recovery nor a fork; the ledger finds what is lost
-                    await owner.rebuild()
+                await owner.rebuild()
             elif complaint == UNKNOWN:
                 return
             await self._watch(5.0)

@@ -487,7 +487,8 @@ class AdviceTests(SynchronousTestCase):
     def test_speaks_of_serve(self):
         """Under `dfs serve` no sentence names another way to start servers, or `rebuild` in place of `--recover`."""
         troubles = [{}, {"silent": [0]}, {"silent": [0, 1], **NO_LEADER}, {"chunks": 2, "aside": 2, "single": 1}]
-        troubles += [{"alarms": alarms((kind, "nasa-1"))} for kind in ProblemKind]
+        kinds = [kind for kind in ProblemKind if kind is not ProblemKind.UNKNOWN_REPLICAS]  # a rebuild adds their files
+        troubles += [{"alarms": alarms((kind, "nasa-1"))} for kind in kinds]
         shapes = [("a", (0,)), ("aa", (0,)), ("aa", (0, 1)), ("aaaaaa", (0, 1, 2)), ("aabbcc", (0, 2, 4))]
         states = ((), ("dead",), ("dead", "dead"), ("suspect",), ("failed",), ("read-only",), ("full",))
         for (hosts, seats), state, trouble in product(shapes, states, troubles):
@@ -496,7 +497,6 @@ class AdviceTests(SynchronousTestCase):
             health, layout = judge(given), given.layout
             said = [health.verdict, health.problems, health.advice, unreachable(health, "").problems]
             text = repr([*said, metadata_sentence(layout), limits_of_promise([scheme], layout)])
-            text = text.replace("`--recover`, `dfs rebuild", "")  # for a disk that returns later
             self.assertNotRegex(text, "dfs.{1,4}cluster|twistd|systemd|rebuild")
 
     def test_retire_only_when_safe(self):
