@@ -328,7 +328,7 @@ class Steward:
                 places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
         places |= self._metadata.places(places, members)
         prepared = {own.name for _, own in machine.in_use() if own.member and own.member_epoch == self._epoch}
-        step = plan.next_step(places, seats, self._dead_after, prepared)
+        step = plan.next_step(places, seats, self._dead_after, prepared) or self._without_a_folder(seats)
         names = frozenset(member.name for member in members.members)
         is_pair = step is None and [seat.is_voter and machine.is_local(seat.name) for seat in seats] == [True, True]
         self._pair = self._epoch, names if is_pair else frozenset()
@@ -351,12 +351,19 @@ class Steward:
             await client.membership.promote(step.member)
         elif isinstance(step, plan.Remove):
             knows_best = is_metadata_disk(disk_of(step.member)) and machine.is_local(step.member)
+            knows_best |= step == self._without_a_folder(seats)
             if machine.is_local(members.node) or knows_best:
                 await client.membership.remove(step.member)
                 self._tell(f"the metadata member on {disk_of(step.member)} is no longer needed")
         elif step is None and await self._metadata.lead(client, members):
             return True
         return step is not None or not self._servers.dismissed.isdisjoint(each.member for _, each in machine.in_use())
+
+    def _without_a_folder(self, seats: list[plan.Seat]) -> plan.Remove | None:
+        """A member whose disk is here without it, as after that disk was put back, will never answer."""
+        here = {record.name: record.member for disk, record in self._machine.in_use() if disk.is_present}
+        lost = (seat.name for seat in seats if (seat.silent_for or 0) > self._dead_after)
+        return next((plan.Remove(name) for name in lost if here.get(disk_of(name), name) != name), None)
 
     async def _add_member(self, client: Client, disk: Disk) -> None:
         assert disk.record is not None

@@ -124,6 +124,7 @@ class Owner:
         """A change that no chunk knows of."""
         with suppress(DFSError):
             async with self.client(at) as client:
+                await client.stat(name)  # a refused command would leave its words in the log
                 await client.rename(name, name + RENAMED)
             self.ledger.files[name].is_renamed = True
             await self._settle(name + RENAMED)
@@ -132,6 +133,7 @@ class Owner:
         with suppress(DFSError):
             async with self.client(at) as client:
                 file = self.ledger.files[name]
+                await client.stat(name)
                 file.may_be_deleted = True
                 await client.delete(name)
                 file.is_deleted = True
