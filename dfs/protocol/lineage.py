@@ -68,18 +68,28 @@ class Lineage:
         return bool(self.runs and self.runs[-1].index)
 
     @property
+    def changed_run(self) -> Run | None:
+        """The run of its last change, if that is still listed."""
+        return self.runs[count - 1] if (count := self._until_change) else None
+
+    @property
+    def _until_change(self) -> int:
+        return bisect_left(self.runs, self.changes, key=lambda run: run.changes)
+
+    @property
     def changed_at(self) -> int:
         """The wall time of its last change in ms, or 0 if that is not known."""
-        runs = self.position().runs
-        return _wall_ms(runs[-1], self.changed_ms) if runs else 0
+        return _wall_ms(run, self.changed_ms) if (run := self.changed_run) else 0
 
     def tail(self, count: int = WITNESS_RUNS) -> Lineage:
         return evolve(self, runs=self.runs[-count:])
 
     def position(self) -> Lineage:
-        """The little that a witness keeps: it ends with the last change."""
-        end = max(1, bisect_left(self.runs, self.changes, key=lambda run: run.changes))
-        return Lineage(self.runs[max(0, end - POSITION_RUNS) : end], 0, self.changes, self.changed_ms)
+        """The little that a witness keeps: some runs up to the last change.  The latest run is among them too, because
+        a cluster that only reads goes on to drop the others."""
+        end = self._until_change
+        runs = *self.runs[max(0, end - POSITION_RUNS) : end], *self.runs[end:][-1:]
+        return Lineage(runs, 0, self.changes, self.changed_ms)
 
 
 LINEAGE_CODEC: Codec[Lineage] = Codec(Lineage, 1)

@@ -45,7 +45,7 @@ class Fork:
 
     def covers(self, position: Lineage) -> bool:
         """Whether that is a position of this side."""
-        is_in_a_run = all(run in self.lineage.runs for run in position.position().runs[-1:])
+        is_in_a_run = position.changed_run in self.lineage.runs or contains(self.lineage, position)
         return is_in_a_run or (not self.is_given_up and contains(position, self.lineage))
 
 

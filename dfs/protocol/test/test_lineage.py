@@ -58,6 +58,13 @@ class OrderTests(SynchronousTestCase):
         later = with_run(with_run(with_entries(FOUNDED, 1), 2), 3)
         self.assertEqual([compare(later.tail(count), FOUNDED) for count in (3, 2)], [Order.CONTAINED, Order.FORKED])
 
+    def test_only_reads(self):
+        """A position stays contained while the run of the last change leaves the list."""
+        lineage = with_entries(FOUNDED, 1)
+        for number in range(2, 10):
+            former, lineage = lineage.position(), with_run(lineage, number).tail(3)
+            self.assertIs(compare(lineage, former), Order.CONTAINED)
+
     def test_before_runs(self):
         """Each entry counts then, and two epochs never contain each other."""
         orders = [compare(FOUNDED, without_runs(*each)) for each in ((0, 4), (0, 5), (7, 3))]
