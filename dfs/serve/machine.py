@@ -400,7 +400,8 @@ class Machine:
         self._tell(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
         self.recoveries_followed += 1
         self.is_led = False
-        self.change_side(epoch, self.with_local_addresses(members))
+        self.change_side(epoch, members)
+        self.note(members=self.with_local_addresses(members))
 
     def change_side(self, epoch: int, members: Mapping[str, str]) -> None:
         """The former members are asked for a while, so that their machines learn of it."""
@@ -459,7 +460,7 @@ class Machine:
             record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
         is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
         others = {parse_address(at).port for name, at in self.notes.members.items() if name != record.member}
-        is_taken = record.member not in self.notes.members and record.member_port in others  # it was replaced meanwhile
+        is_taken = record.member_port in others  # it was replaced meanwhile, or its disk was put back
         is_taken |= record.member_port in (each.member_port for _, each in self.in_use() if self.is_of_our_side(each))
         if self.is_of_our_side(record) and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
@@ -476,7 +477,8 @@ class Machine:
     def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
         """The same members, with this machine's present address for those on its disks."""
         ports = {name: parse_address(address).port for name, address in members.items() if self.is_local(name)}
-        ports |= {record.member: record.member_port for _, record in self.in_use() if record.member in members}
+        own = (record for _, record in self.in_use() if record.member in members and self.is_of_our_side(record))
+        ports |= {record.member: record.member_port for record in own}
         return {**members, **{name: str(Address(self.host, port)) for name, port in ports.items()}}
 
     # ---- while it runs

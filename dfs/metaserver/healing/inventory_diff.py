@@ -120,7 +120,7 @@ def _found(
     is_forked: bool,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
     found, unknown, state = [], 0, Transaction.for_reading(store)
-    runs = cache(partial(lineage.read, state))
+    runs, rebuild = cache(partial(lineage.read, state)), cache(partial(state.get, schema.REBUILD))
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
         if chunk is None:
@@ -128,6 +128,7 @@ def _found(
                 kind = None if chunk_of(index) else unused(state, file_id, each.generation)
                 told = _told(node, each)
                 is_forgotten = has_ended(state, told) and lineage.has_issued(state.head, runs(), file_id)
+                is_forgotten = is_forgotten and ((last := rebuild()) is None or file_id > last.file_id)
                 if ((kind is Unused.ABANDONED or is_forgotten) and not is_forked) or unrecorded_shard(state, told):
                     found.append(told)
                 elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):

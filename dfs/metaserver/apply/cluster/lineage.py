@@ -56,9 +56,16 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
     return Changed(1)
 
 
+def note_skip(state: Transaction, after: int) -> None:
+    """A recovery has skipped the ids above this one.  Another recovery from the same base may issue them."""
+    if (record := read(state)).runs:
+        skip = Skip(after, state.head.incarnation << 48 | state.head.file_counter)
+        state.put(schema.LINEAGE, evolve(record, skips=(*record.skips, skip)[-MAX_RUNS:]))
+
+
 def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
-    """Whether one of the recorded runs has issued this id.  What a recovery skips counts too, so the caller has to
-    rule that out by the generation."""
+    """Whether one of the recorded runs has issued this id.  What a rebuild skips counts too, so the caller has to rule
+    that out."""
     if not record.skips or not record.skips[0].after < file_id <= head.incarnation << 48 | head.file_counter:
         return False
     return not any(each.after < file_id <= each.upto for each in record.skips)

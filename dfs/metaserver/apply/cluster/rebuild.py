@@ -103,7 +103,9 @@ def draw_skip(entropy: Callable[[int], bytes], wall_time: float) -> SkipIds:
 def skip_ids(state: Transaction, command: SkipIds) -> Changed:
     """Chunk servers may hold chunks of the lost entries. No new file may be confused with those."""
     head = state.head
+    after = head.incarnation << 48 | head.file_counter
     head.file_counter = max(head.file_counter, head.reserved) + LEAP + min(command.further, MOST_SKIPPED)
+    lineage.note_skip(state, after)
     head.generation += LEAP
     if command.seconds:
         feed.skip_positions(state, command.seconds)

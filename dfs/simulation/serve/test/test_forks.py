@@ -1,6 +1,7 @@
 """Disks that are put back, copied and read elsewhere (S85 to S87)."""
 
 from dfs.metaserver import lineage_file
+from dfs.metaserver.apply.cluster.lineage import has_issued
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
@@ -23,6 +24,9 @@ class ForkCase(ServeCase):
     def put_back(self, image, nas, *paths, with_memory=True, mounted=None):
         self.owner.put_back(image, nas, paths, with_memory)
         self.boot(nas, *(mounted or nas.drives))
+
+    def tables(self, nas):
+        return next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
 
     def write(self, name, content):
         write_file(self.world.hosts["owner"].disk, "/files/written", content)
@@ -175,6 +179,18 @@ class LentTests(ForkCase):
         self.finish()
         self.assertEqual(self.ask(self.owner.read_all)["files/01"], b"on the laptop")
 
+    def test_ids_of_another_recovery(self):
+        """They lie among those that ours has skipped, so their files are not taken for ones that have ended (S86)."""
+        nas = self.machine(3)
+        self.boot(nas, THREE)
+        self.recover(nas)
+        issued = self.store()
+        machine = self.tables(nas)
+        state = Transaction.for_reading(machine.store)
+        skipped = (issued + state.get(schema.REBUILD).file_id) // 2
+        found = [has_issued(state.head, machine.lineage_record, each) for each in (issued, skipped)]
+        self.assertEqual(found, [True, False])
+
     def test_two_live_sides(self):
         """A machine that was cut off has recovered, and both sides have gone on.  The older one serves (S86)."""
         machines = [self.machine(1) for _ in range(3)]
@@ -253,8 +269,7 @@ class BaseTests(ForkCase):
         self.wait(2.0)
         self.boot(nas, THREE)
         self.recover(nas)
-        machine = next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
-        ends_ms, _ = Transaction.for_reading(machine.store).first(schema.WAITING)
+        ends_ms, _ = Transaction.for_reading(self.tables(nas).store).first(schema.WAITING)
         self.assertGreater(ends_ms, 1000 * YEAR)
 
     def test_backup_is_newer_than_the_member(self):
