@@ -243,10 +243,11 @@ class Servers:
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine, own = self._machine, str(Address(self._machine.host, record.member_port))
-        peers = {name: address for name, address in machine.notes.members.items() if address != own}
+        # One name for each address: the notes of a disk that was put back may give a port to a former member too.
+        peers = {address: name for name, address in machine.notes.members.items() if name != record.member}
         arguments = (
             *self._common(record.member, os.path.join(disk.path, METADATA), record.member_port),
-            f"--peers={','.join(f'{name}={address}' for name, address in {**peers, record.member: own}.items())}",
+            f"--peers={','.join(f'{name}={address}' for address, name in {**peers, own: record.member}.items())}",
             *(() if machine.notes.is_founding else ("--join",)),
             "--invitations",
         )
