@@ -32,6 +32,7 @@ MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
 GROWTH = "#/growth"
+SECOND_PORT = "9100"  # for a gateway beside the one that runs
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
 WAIT = Advice("Wait: it heals by itself.")
@@ -285,34 +286,36 @@ def _serve_again(text: str, reason: str, host: str, layout: Layout, *words: str)
     return Advice(text, reason, (("dfs", "serve", *words),))
 
 
-def choose_side(witness: str, layout: Layout) -> list[Advice]:
-    """:param witness: the subject of a fork.  Only a member's folder has a path."""
+def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice]:
+    """:param witness: the subject of a fork.  Only a member's folder has a path.
+    :param leader: its folder has the served state.  Another voter may be of the other side until it is replaced.
+    """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
     merges = "The files that only the other side has are added."
     paths = _paths(layout)
-    served = next((each for each in layout.members if each.is_up and each.is_voter and paths.get(each.disk)), None)
+    served = next((each for each in layout.members if each.name == leader and paths.get(each.disk)), None)
     if layout.starter is not Starter.SERVE:
         return [Advice("Keep the state that is served.", joined(merges, holds), (("dfs", "rebuild"),))]
     if served is None:  # the machines have not told their paths yet
         return [Advice("Choose a side with `dfs serve --recover --from FOLDER`.", holds)]
 
-    def step(text: str, reason: str, flag: str, host: str, folder: str) -> Advice:
+    def step(text: str, reason: str, flag: str, host: str, folder: str, *more: str) -> Advice:
         where = f" Run this on {layout.machine_name(host)}." if len(layout.machines) > 1 else ""
         words = [disk.path for disk in layout.machines.get(host, ()) if disk.path]
         ssds = [each.path for each in layout.members if each.host == host and is_metadata_disk(each.disk) and each.path]
         words += [word for path in ssds[:1] for word in ("--metadata", path)]
-        return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *words)
+        return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *more, *words)
 
     own = f"{paths[served.disk]}/{METADATA}"
     keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
     host, is_folder, path = witness.partition(":/")
     if not is_folder:
         return [Advice("If a disk with the later metadata is away, mount it before you choose."), keep]
-    look = "It changes nothing. Add --gateway with a free port."
+    look = "To see first what the other side has, serve it beside this one."
     return [
         keep,
         step("Or go on from the other side.", "You can choose again later.", "--recover", host, f"/{path}"),
-        step("To see first what the other side has, serve it beside this one.", look, "--read-only", host, f"/{path}"),
+        step(look, "It changes nothing.", "--read-only", host, f"/{path}", "--gateway", SECOND_PORT),
     ]
 
 
@@ -379,11 +382,11 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
 # ---- alarms that no other problem explains
 
 
-def for_alarm(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
+def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | None) -> list[Advice]:
     """Empty if the alarm's own sentence says all that is known."""
     is_served = layout.starter is Starter.SERVE
     if kind is ProblemKind.FORKED:
-        return choose_side(subject, layout)
+        return choose_side(subject, layout, leader)
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),

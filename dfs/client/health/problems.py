@@ -307,7 +307,7 @@ class _Finder:
                 continue
             disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER) else None
             where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
-            todo = tuple(advice.for_alarm(kind, subject, layout))
+            todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 sentence, _, sides = sentence.partition(": ")
                 subject, where = "", joined(sides and f"{sides}.", where)  # it stays one when a better witness is found

@@ -413,6 +413,15 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(len(identities(facts(alarms=alarms(("mirror", "2025"), ("mirror", "2026"))))), 2)
         self.assertEqual(identities(facts(alarms=alarms(("novel", "a")))), [("other", "novel a")])
 
+    def test_commands_of_a_fork(self):
+        """The served state is the leader's, since another voter may be the other side.  The look has its own port."""
+        given = served(hosts="abc", leader="nasb-2.m1", alarms=alarms((ProblemKind.FORKED, "a:/mnt/1/aside")))
+        self.assertEqual(commands(given)[:3], [
+            "dfs serve --recover --from /mnt/2/metadata /mnt/2",
+            "dfs serve --recover --from /mnt/1/aside /mnt/1",
+            "dfs serve --read-only --from /mnt/1/aside --gateway 9100 /mnt/1",
+        ])  # fmt: skip
+
     def test_hardware(self):
         """The notice of a dead disk says where it is mounted and what is printed on it."""
         given = served("failed", files=[SHARDS])
