@@ -184,7 +184,7 @@ class ReadOnlyCluster:
 
     async def find_disks(self) -> None:
         """Raises CommandFailed."""
-        found = [await self._look(path) for path in self._options.folders]
+        found = await self._with_disk_of_base([await self._look(path) for path in self._options.folders])
         complaints = []
         for seen in found:
             if seen.folder is None or seen.record is None or seen.record.is_retired:
@@ -203,6 +203,17 @@ class ReadOnlyCluster:
         self._key = max(keys, key=lambda key: Ring.decode(key).version)
         for complaint in complaints:
             self._tell(complaint)
+
+    async def _with_disk_of_base(self, named: list[FolderContents]) -> list[FolderContents]:
+        """The disk that --from lies on need not be named, and takes the place of its twin."""
+        base = self._options.base
+        for path in (base, os.path.dirname(base)) if base else ():
+            own = next((seen for seen in named if seen.path == path), None) or await self._look(path)
+            if (record := own.record) is not None:
+                disk = record.cluster, record.name
+                others = (each for each in named if not each.record or (each.record.cluster, each.record.name) != disk)
+                return [own, *others]
+        return named
 
     async def _look(self, path: str) -> FolderContents:
         runtime = self._runtime

@@ -11,9 +11,9 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 
 class ReadOnlyTests(ServeCase):
-    def disks(self, nas, *named):
-        runtime = nas.host.runtime
-        cluster = read_only.ReadOnlyCluster(ServeOptions(named), nas.system, nas.launcher, runtime, (), nas.told.append)
+    def disks(self, nas, *named, base=""):
+        runtime, options = nas.host.runtime, ServeOptions(named, base=base)
+        cluster = read_only.ReadOnlyCluster(options, nas.system, nas.launcher, runtime, (), nas.told.append)
         self.do(cluster.find_disks())
         return cluster.disks
 
@@ -52,6 +52,14 @@ class ReadOnlyTests(ServeCase):
         nas = self.machine(1)
         nas.system.mounts[THREE] = nas.drives[ONE].files
         self.assertIn("holds the same disk", str(self.assertRaises(CommandFailed, self.disks, nas, ONE, THREE)))
+
+    def test_twin_of_from(self):
+        """--from chooses between them, also if only the other one is named, as in the command that status prints."""
+        nas = self.machine(1)
+        nas.system.mounts[THREE] = nas.drives[ONE].files
+        for named in (ONE,), (ONE, THREE), (THREE, ONE):
+            for base in THREE, f"{THREE}/metadata":
+                self.assertEqual([each.path for each in self.disks(nas, *named, base=base)], [THREE])
 
     def test_advice(self):
         """A start without a majority advises it before --recover."""
