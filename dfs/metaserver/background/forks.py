@@ -47,6 +47,9 @@ async def round(leader: Leader) -> bool:
 def sentence(served: Lineage, fork: Fork) -> str:
     """When the sides parted, and what each has."""
     parted, witness = parting(served, fork.lineage), fork.where or "A machine's memory"
+    if not fork.lineage.has_runs:  # each of its entries counts as a change
+        what = f"{witness} was last written by a release before 0.5.0, and may have changes that the served state lacks"
+        return f"the cluster's history may have forked: {what}"
     what = f"{witness} {'holds' if fork.has_member else 'knows of'} changes that the served state lacks"
     if not parted.changes:
         return f"the cluster's history has forked: {what}{_time(', the last at', fork.lineage.changed_at)}"
