@@ -405,7 +405,7 @@ class Machine:
 
     def change_side(self, epoch: int, members: Mapping[str, str]) -> None:
         """The former members are asked for a while, so that their machines learn of it."""
-        former = self.notes.members
+        former, self.peer_members = self.notes.members, {}
         self.note(epoch=epoch, members=members, is_founding=False)
         self.add_rivals(former.values())
 

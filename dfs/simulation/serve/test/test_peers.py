@@ -8,7 +8,7 @@ from dfs.metaserver import server as meta_server
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.errors import BadRequest, Forbidden
 from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
-from dfs.protocol.messages import AskPeer, GetStatus
+from dfs.protocol.messages import AskPeer, GetStatus, ProblemKind
 from dfs.protocol.values import Purpose, Role
 from dfs.serve import peers
 from dfs.simulation.serve.launcher import DEAD_AFTER
@@ -56,6 +56,28 @@ class PeerTests(SynchronousTestCase):
                 return sorted(node.name for node in await client.operator.nodes()), await self.owner.read_all(client)
 
         self.assertEqual(self.do(look()), (["pod-0-2", "pod-1-1", "pod-2-1"], {"files/00": b"text"}))
+
+    def test_other_side_of_a_fork(self):
+        """The recovery is finished with the new member, although the peers have named those that still serve (S85)."""
+        first, second, third = self.pods
+        self.start(*self.pods)
+        self.world.run_until(lambda: all(pod.is_announced for pod in self.pods))
+        image = self.owner.take_image()
+        self.assertTrue(self.do(self.owner.store(first, b"theirs")))
+        self.world.run(2)
+        for pod in self.pods:
+            pod.cut_power()
+        for pod in first, second:
+            self.owner.put_back(image, pod, ["/mnt/1"], True)
+        self.start(first, second)
+        self.assertTrue(self.do(self.owner.store(first, b"ours")))
+        third.start()
+        self.world.run(30)
+        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.world.run(30)
+        self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED)), [])
+        self.assertEqual(self.do(self.owner.names()), ["files/00", "files/01"])
+        self.assertNotIn(0, [pod.state.notes.epoch for pod in self.pods])
 
     def test_ready_after_lost_volume(self):
         """A rolling update stops the next pod once this one is ready, so its lost member must be replaced by then."""
