@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from types import MappingProxyType
 
 from dfs.protocol.limits import MAX_SENTENCE
@@ -15,15 +15,18 @@ from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
 
 KEPT = "holds metadata that the cluster went on without, so it may have changes that the cluster lacks"
+KEPT_TWIN = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
 
 
 def report(
-    machine: Machine, too_small: Mapping[str, str] = MappingProxyType({}), kept: Iterable[str] = ()
-) -> ReportDisks:
+    machine: Machine, too_small: Mapping[str, str] = MappingProxyType({}), kept: Iterable[str] = (),
+    kept_twins: Collection[str] = (),
+) -> ReportDisks:  # fmt: skip
     """What the cluster needs to name these disks, and to tell of the folders that are not used.
 
     :param too_small: see MetadataDisks.
     :param kept: the paths of metadata that is set aside.
+    :param kept_twins: the paths of unused twins with changes that the cluster lacks.
     """
     present = [
         _label(record.name, seen, machine.name)
@@ -32,7 +35,7 @@ def report(
     ]
     absent = [DiskLabel(name, _text(known.path), machine=machine.name) for name, known in machine.absent().items()]
     unused = [
-        UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
+        UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint, seen.path in kept_twins), MAX_SENTENCE))
         for disk in machine.disks
         if disk.saved is None or not disk.saved.has_chunks  # otherwise its chunk server tells what is wrong
         if (seen := disk.contents) is not None and (complaint := machine.complaint(disk))
@@ -66,8 +69,10 @@ def _text(text: str, most: int = MAX_LABEL) -> str:
     return text.encode(errors="backslashreplace")[:most].decode(errors="ignore")
 
 
-def _unused(path: str, complaint: str) -> str:
+def _unused(path: str, complaint: str, is_kept: bool) -> str:
     """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    if is_kept:
+        return f"{path} {complaint}. {KEPT_TWIN}"
     if complaint == UNMOUNTED_ON_HOST:
         return f"{path} {ON_HOST}"
     return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"

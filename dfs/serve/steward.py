@@ -232,8 +232,8 @@ class Steward:
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
-        kept = witnesses.kept(machine, served)
-        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small, kept))
+        kept, twins = witnesses.kept(machine, served), witnesses.kept_twins(machine, served)
+        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small, kept, twins))
         is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:

@@ -70,3 +70,13 @@ def kept(machine: Machine, served: LineageReport | None) -> list[str]:
             is_given_up = witness is None or (served is not None and any(f.settles(witness) for f in served.forks))
             found += [f"{disk.contents.path}/{name}"] if is_given_up and disk.contents else []
     return found
+
+
+def kept_twins(machine: Machine, served: LineageReport | None) -> list[str]:
+    """The paths of the unused twins that the owner has chosen against.  Their files were not added."""
+    return [
+        disk.contents.path
+        for disk in machine.unused_twins()
+        if served and disk.contents and (witness := folder_witness(machine, disk, METADATA, machine.notes.epoch))
+        if not contains(served.lineage, witness.lineage) and any(fork.settles(witness) for fork in served.forks)
+    ]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Sequence
+from posixpath import dirname
 
 from attrs import evolve
 
@@ -307,8 +308,11 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
         return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *more, *words)
 
     own = f"{paths[served.disk]}/{METADATA}"
-    keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
     host, is_folder, path = witness.partition(":/")
+    servers: list[Disk | Member] = [*layout.disks, *layout.members]
+    if is_folder and (host, dirname(f"/{path}")) not in [(each.host, each.path) for each in servers]:
+        merges = "The other side lies on a copy of a disk, so the files that only one side has are not added."
+    keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
     if not is_folder:
         return [Advice("If a disk with the later metadata is away, mount it before you choose."), keep]
     look = "To see first what the other side has, serve it beside this one."

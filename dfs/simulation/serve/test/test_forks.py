@@ -256,9 +256,12 @@ class CopyTests(ForkCase):
         nas.drives = drives
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
+        self.assertIn("files that only one side has are not added", self.forks()[0].sentence)
         self.do(self.owner.choose(other_side=True))
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), self.forks()), (["files/00", "files/01"], []))
+        (unused,) = self.do(self.owner.problems(ProblemKind.UNUSED_FOLDER))
+        self.assertRegex(unused.sentence, "^/mnt/1 holds the same disk .* may hold the only copy of some files")
 
 
 class BaseTests(ForkCase):
