@@ -19,6 +19,7 @@ from dfs.client.api import Client, connect
 from dfs.client.cors import OPEN_CORS, CorsRule, with_cors
 from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
+from dfs.client.s3_metadata import DROPS_SLASHES
 from dfs.protocol.errors import Advice, Unavailable
 from dfs.protocol.messages import ChosenKey, Right
 from dfs.protocol.messages.users import ADMIN
@@ -73,7 +74,7 @@ class FirstKey:
             if not (await client.folders.info(name)).exists:
                 self._created.add(name)
                 with suppress(FileExists):
-                    await client.folders.make(name, with_cors(Properties(), self.cors))
+                    await client.folders.make(name, with_cors(Properties().changed({DROPS_SLASHES: "1"}), self.cors))
             if rights and name in self._created:
                 await client.users.set_public(f"{name}/", rights)
 

@@ -18,7 +18,7 @@ from twisted.internet.task import deferLater
 from dfs.client.context import Context
 from dfs.client.cors import CorsRule, cors_of, with_cors
 from dfs.client.names import check_name
-from dfs.client.s3_metadata import MAX_BUCKET_TAGS, tags_of, with_tags
+from dfs.client.s3_metadata import DROPS_SLASHES, MAX_BUCKET_TAGS, tags_of, with_tags
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, PreconditionFailed
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
@@ -153,6 +153,10 @@ class Folders:
     async def set_tags(self, folder: str, tags: Mapping[str, str]) -> None:
         """Replace the S3 tags of a bucket."""
         await self._change_properties(folder, lambda former: with_tags(former, list(tags.items()), MAX_BUCKET_TAGS))
+
+    async def drop_slashes(self, folder: str, on: bool = True) -> None:
+        """Let S3 clients of a bucket reach ``a/b`` as ``/a//b`` too, as MinIO does."""
+        await self._change_properties(folder, lambda former: former.changed({DROPS_SLASHES: "1" if on else None}))
 
     async def _properties(self, folder: str) -> Properties:
         name = under(folder)

@@ -48,6 +48,9 @@ class MetadataTooLarge(BadRequest):
 def _http_date(second: int) -> str:
     return format_date_time(second)
 
+DROPS_SLASHES = "dfs.s3.drops-slashes"
+"""A property of a bucket.  As at MinIO, the key ``/a//b`` then means ``a/b``."""
+
 
 def properties_of(info: FileInfo) -> Properties:
     return info.properties or Properties()

@@ -301,6 +301,20 @@ class Users:
         policy = m.NamedPolicy(name)
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, True), m.Done, False)
 
+    async def import_notes(self, prefix: str) -> dict[str, str]:
+        """For `dfs import`: the values of its notes, by the rest of their subjects."""
+        found, after = {}, prefix
+        while after.startswith(prefix):
+            if not (page := (await self._context.ask(m.ListImportNotes(after), m.ImportNotePage)).notes):
+                break
+            found |= {each.subject[len(prefix) :]: each.value for each in page if each.subject.startswith(prefix)}
+            after = page[-1].subject
+        return found
+
+    async def set_import_note(self, subject: str, value: str) -> None:
+        """For `dfs import`: store a note, or with an empty value remove it."""
+        await self._context.mutate(lambda operation: m.SetImportNote(operation, m.ImportNote(subject, value)), m.Done)
+
     async def revoke(self, name: str, key: int | None = None) -> None:
         """Revoke one key of a user, or all of them.  The user and the rights stay."""
         await self._context.mutate(lambda operation: m.RevokeKeys(operation, name, key, False), m.Done, False)

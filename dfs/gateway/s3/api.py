@@ -228,6 +228,7 @@ class S3:
         version_id = await versions.wanted_id(self._buckets, bucket, request.query.get("versionId"))
         if version_id is not None and name not in OF_VERSIONS:
             raise S3Error("InvalidArgument", f"{name} does not take a versionId")
+        key = await self._buckets.stored_key(bucket, key)
         fs = (await services.client()).acting_as(sender.access_key)
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
         if name in actions.OF_OPERATIONS and not sender.is_guest:

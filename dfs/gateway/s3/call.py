@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -12,7 +13,7 @@ from attrs import evolve, frozen
 
 from dfs.client.api import Client
 from dfs.client.expiry import with_ids
-from dfs.client.s3_metadata import properties_of
+from dfs.client.s3_metadata import DROPS_SLASHES, properties_of
 from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
@@ -78,6 +79,13 @@ class Buckets:
         if (bucket := await self.find(name, cached)) is None:
             raise S3Error("NoSuchBucket", f"there is no bucket {name}", BucketName=name)
         return bucket
+
+    async def stored_key(self, name: str, key: str) -> str:
+        """The key that a request means.  Ask after its signature is checked, and before its rights are."""
+        if key.startswith("/") and (bucket := await self.find(name, cached=True)):
+            if bucket.properties.get(DROPS_SLASHES):
+                return re.sub("/+", "/", key)[1:] or key
+        return key
 
     async def has_public(self, name: str) -> bool:
         """Whether a bucket exists and has anything public.  Only a yes comes from the cache."""

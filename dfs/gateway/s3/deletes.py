@@ -74,6 +74,7 @@ async def delete_objects(call: Call) -> Response:
             if unknown := {each.tag for each in entry} - {"Key", "VersionId", "ETag"}:
                 raise S3Error("NotImplemented", f"a delete may have the ETag as its condition, not {min(unknown)}")
             version_id = versions.id_in(bucket, text)
+            key = await call.buckets.stored_key(call.bucket, key)
             version = await _delete(evolve(call, key=key, version_id=version_id), bucket, entry.findtext("ETag"))
         except FileNotFound:
             return named

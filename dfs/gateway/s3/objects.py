@@ -178,6 +178,7 @@ async def copy_source(call: Call) -> tuple[FileInfo, Source]:
     bucket, _, key = name.removeprefix("/").partition("/")
     if not bucket or not key:
         raise S3Error("InvalidArgument", "x-amz-copy-source must be BUCKET/KEY")
+    key = await call.buckets.stored_key(bucket, key)
     version_id = await versions.wanted_id(call.buckets, bucket, version)
     try:
         info = await evolve(call, version_id=version_id).reader.stat(f"{bucket}/{key}")

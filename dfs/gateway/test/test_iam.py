@@ -55,6 +55,18 @@ class PolicyTests(IamCase):
         self.assertEqual((self.get("a"), outcome(s3.head_object, Key="a")), (b"part", "403"))
         self.assertEqual(s3.list_buckets()["Buckets"], [])
 
+    def test_slashes(self):
+        """Where a bucket drops the slash before a key, the rights are those of the key that is meant."""
+        self.s3.put_object(**BOX, Key="/kept", Body=b"")
+        self.assertEqual(outcome(self.s3.get_object, Key="kept"), "NoSuchKey")
+        self.do(self.fs.folders.drop_slashes("box"))
+        self.cluster.world.clock.advance(2)
+        s3, _ = self.ann(statement("*", "box/*"), statement("*", "box/secret/*", Effect="Deny"))
+        self.assertEqual([outcome(s3.put_object, Key=key) for key in ("/a//b", "//secret/b")], ["", "AccessDenied"])
+        s3.copy_object(**BOX, Key="/c", CopySource="box//a/b")
+        s3.delete_objects(**BOX, Delete={"Objects": [{"Key": "/a/b"}]})
+        self.assertEqual([each["Key"] for each in self.s3.list_objects(**BOX)["Contents"]], ["/kept", "c"])
+
     def test_size_of_a_file(self):
         """Any right shows it, also in a policy.  An action on tags does not."""
         self.do(self.fs.upload(b"x", "box/a"))
@@ -237,9 +249,38 @@ class ImportTests(IamCase):
         self.bring()
         self.assertEqual(self.do(self.users.get("ann")).keys, ())
 
+    def test_rights_never_come_back(self):
+        """Removed users and revoked keys stay away.  A change on both sides is told once."""
+        self.export["svcaccts"]["of-root"] = KEY | {"parent": "root"}
+        self.bring()
+        self.do(self.users.remove("ann"))
+        self.do(self.users.revoke("admin", self.do(self.users.get("admin")).keys[-1].number))
+        self.assertEqual(self.bring().changed, ())
+        self.export["users"]["ann"]["secretKey"] = "new-secret"
+        for conflicts in 1, 0:
+            self.assertEqual(((told := self.bring()).changed, len(told.conflicts)), ((), conflicts))
+
+    def test_an_end_at_the_source_wins(self):
+        """Also over a change here, but only once."""
+        self.bring()
+        self.do(self.users.change_terms("ann", attach=["readwrite"]))
+        self.export["svcaccts"]["svc"]["status"] = "off"
+        self.bring()
+        self.assertEqual([self.writes(ANN), self.writes(SERVICE)], [True, False])
+        for end in lambda: self.export["users"]["ann"].update(status="disabled"), self.export["users"].clear:
+            self.export["users"]["ann"]["status"] = "enabled"
+            self.bring()
+            end()
+            self.bring()
+            self.assertFalse(self.writes(ANN))
+            self.do(self.users.enable("ann"))
+            self.bring()
+            self.assertTrue(self.writes(ANN))
+
     def test_parents(self):
         """Only root's service accounts become keys of admin.  Expired keys and disabled groups give nothing."""
         self.export["groups"]["team"]["status"] = "disabled"
+        self.export["user_mappings"]["ann"] = {"policy": "p"}
         self.export["svcaccts"] = {
             "of-root": KEY | {"parent": "root"},
             "of-ldap": KEY | {"parent": "uid=eve,dc=example"},

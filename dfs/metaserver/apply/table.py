@@ -201,6 +201,7 @@ COMMANDS: dict[int, Row] = {
     231: Row(c.BeginRun, 7, lineage.begin_run),
     232: Row(m.ReportWitness, 7, lineage.note_witness),
     233: Row(m.EndForks, 7, lineage.end_forks, CHANGE),
+    245: Row(m.SetImportNote, 7, users.set_import_note, CHANGE),
 }
 
 FORMS: Forms = {

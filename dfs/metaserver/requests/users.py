@@ -15,6 +15,7 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables import import_notes
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
@@ -63,6 +64,14 @@ class UserRequests:
         policies = (await self._accounts()).policies
         names = sorted(name for name in policies if name > request.after)[:POLICY_PAGE]
         return m.NamedPolicyPage(tuple(policies[name] for name in names))
+
+    async def list_import_notes(self, request: m.ListImportNotes) -> m.ImportNotePage:
+        self._leading()
+        return m.ImportNotePage(await self._database.read(import_notes.page, request.after))
+
+    async def set_import_note(self, request: m.SetImportNote) -> m.Done:
+        self._leading()
+        return await self._database.propose(request, m.Done)
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
         self._leading()

@@ -8,6 +8,7 @@ from dfs.metaserver.tables import records as r
 from dfs.metaserver.tables.name_row import NameCodec, NameRow
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.history import Change
+from dfs.protocol.messages.imports import ImportNote
 from dfs.protocol.messages.mirrors import Mirror
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import DiskLabel
@@ -93,6 +94,7 @@ ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
 NAMED_POLICIES = Table(b"&", "n", NamedPolicy)  # its name
+IMPORT_NOTES = Table(b"#", "n", ImportNote)  # its subject
 ACCESS = Table(b"a", "", r.AccessRecord)
 NOTIFY_TARGETS = Table(b"@", "", r.NotifyRecord)
 

@@ -6,6 +6,7 @@
     folders   removing and renaming folders; usage, quota, expiry
     history   moments, windows, snapshots, versions, locks, the feed
     mirrors   copies of top folders in other places
+    imports   what `dfs import` remembers
     policies  the redundancy of folders: copies or an erasure code
     multipart uploads whose parts come in any order
     batches   many small files in one request
@@ -48,6 +49,7 @@ from dfs.protocol.messages.folders import *
 from dfs.protocol.messages.forks import *
 from dfs.protocol.messages.health import *
 from dfs.protocol.messages.history import *
+from dfs.protocol.messages.imports import *
 from dfs.protocol.messages.keys import *
 from dfs.protocol.messages.machines import *
 from dfs.protocol.messages.members import *

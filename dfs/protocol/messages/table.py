@@ -246,6 +246,8 @@ REQUESTS: dict[int, Entry] = {
     0xAA: _client(m.ChangeKey, m.Done, KEY_CHANGE),
     0xAB: _client(m.SetNamedPolicy, m.Done, KEY_CHANGE),
     0xAC: _client(m.ListNamedPolicies, m.NamedPolicyPage, ADMIN_READ),
+    0x250: _client(m.SetImportNote, m.Done, ADMIN_CHANGE),
+    0x251: _client(m.ListImportNotes, m.ImportNotePage, ADMIN_READ),
     0xAD: _client(m.GetBodyKey, m.SigningKey, Rights(rank=Rank.ADMIN, login=True)),
     0x6B: _client(m.Protect, m.Done, KEY_CHANGE),
     0x2B: _client(m.RequireEncryption, m.Done, ADMIN_CHANGE),
@@ -393,6 +395,7 @@ ANSWERS: dict[int, type[Any]] = {
     0x1C1: m.TablesOpened,
     0x1C2: m.TablesPiece,
     0x1C8: m.LineageReport,
+    0x260: m.ImportNotePage,
 }
 
 TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}

@@ -23,7 +23,9 @@ _ENABLED = ("enabled", "on")
 
 @frozen
 class SourceUser:
-    """A user of the source.  ``policies`` include those of the user's enabled groups."""
+    """A user of the source.  ``policies`` include those of the user's enabled groups.  MinIO refuses every member
+    of a disabled group, so those are ``disabled``.
+    """
 
     name: str
     secret: str = field(repr=False)
@@ -96,17 +98,20 @@ def _users(files: dict[str, Fields]) -> tuple[SourceUser, ...]:
         return {each.strip() for each in files[file].inner(name).text("policy").split(",")} - {""}
 
     attached, count = {name: mapped("user_mappings", name) for name in files["users"].names()}, 0
+    refused = {name for name in attached if files["users"].inner(name).text("status") not in _ENABLED}
     for name in files["groups"].names():
         group, policies = files["groups"].inner(name), mapped("group_mappings", name)
-        members = attached.keys() & set(group.texts("members")) if group.text("status") in _ENABLED else set()
+        members = attached.keys() & set(group.texts("members"))
+        if group.text("status") not in _ENABLED:
+            refused |= members
+            continue
         if (count := count + len(members) * len(policies)) > MAX_ATTACHMENTS:
             raise BadRequest(f"the groups may give their members at most {MAX_ATTACHMENTS} policies in all")
         for member in members:
             attached[member] |= policies
-    users = {name: files["users"].inner(name) for name in attached}
     return tuple(
-        SourceUser(name, user.text("secretKey"), user.text("status") not in _ENABLED, tuple(sorted(attached[name])))
-        for name, user in users.items()
+        SourceUser(name, files["users"].inner(name).text("secretKey"), name in refused, tuple(sorted(policies)))
+        for name, policies in attached.items()
     )
 
 

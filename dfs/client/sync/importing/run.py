@@ -10,7 +10,7 @@ from attrs import evolve
 
 from dfs.client.base import BaseClient
 from dfs.client.concurrency import pause
-from dfs.client.errors import ClusterFull, DFSError, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
@@ -168,3 +168,5 @@ class _Import:
             observer.left_out(sentence)
         for sentence in report.failed:
             observer.failed("users", DFSError(sentence))
+        for sentence in report.conflicts:
+            observer.failed("users", FileExists(sentence, "`dfs user` changes it"))

@@ -22,6 +22,7 @@ from dfs.client.expiry import with_ids
 from dfs.client.health.words import count
 from dfs.client.iam.public import nearest_public
 from dfs.client.lifecycle import DAY_MS, rule_from_xml
+from dfs.client.s3_metadata import DROPS_SLASHES
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket
 from dfs.client.sync.importing.listing import MODES, BadAnswer, parse_xml
 from dfs.protocol.messages import ExpiryRule, FolderSettings, Locking, Rule, Versioning
@@ -259,7 +260,33 @@ class TagSetting(Setting[dict[str, str]]):
         return ", ".join(f"{key}={text}" for key, text in value.items())
 
 
-OPTIONAL: tuple[type[Setting[Any]], ...] = (PolicySetting, CorsSetting, TagSetting, LifecycleSetting, QuotaSetting)
+class SlashSetting(Setting[bool]):
+    """MinIO stores ``/a//b`` as ``a/b``, and nobody can see which applications rely on that."""
+
+    name = "slashes"
+
+    async def there(self) -> bool | None:
+        if not self.bucket.service.is_minio:
+            return None
+        if not await self.here() and await self.client.folders.exists(f"{self.folder}/"):
+            self.left_out("dropping the slash before a key, because dfs has such names there; rename them")
+            return None
+        return True
+
+    async def here(self) -> bool | None:
+        properties = (await self._settings()).properties
+        return bool(properties and properties.get(DROPS_SLASHES)) or None
+
+    async def set(self, value: bool | None) -> None:
+        await self.client.folders.drop_slashes(self.folder, bool(value))
+
+    def describe(self, value: bool) -> str:
+        return "the key /a means a, as at MinIO"
+
+
+OPTIONAL: tuple[type[Setting[Any]], ...] = (
+    PolicySetting, CorsSetting, SlashSetting, TagSetting, LifecycleSetting, QuotaSetting,
+)  # fmt: skip
 
 NEAREST = {
     "ACL": "`dfs public` and `dfs user` give rights",

@@ -2,10 +2,14 @@
 
 What an import creates carries its origin, and a later one changes only that.  A change by an admin clears the
 origin.  Each step is one command, and policies come before their users, so an interrupted run widens nothing.
+
+The cluster also keeps a note on each user and key: a digest of what the source had at the last import.  It outlives
+them.  So what was changed or removed here stays so, unless the source has ended it since: then it is disabled.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import chain, count
@@ -23,17 +27,20 @@ from dfs.protocol.security.logins import check_chosen
 __all__ = ["MAX_ARCHIVE", "UsersReport", "import_users"]
 
 BY_HAND = "`dfs user add NAME --access-key` gives the key to another user"
+ENDED = "ended"  # the note on what the source has disabled or removed
 
 
 @frozen
 class UsersReport:
     """Sentences on what was done or is planned, on what dfs cannot keep, and on what the cluster refused.
-    ``unchanged`` counts users, service accounts and policies."""
+    ``conflicts`` were changed on both sides, and are told once.  ``unchanged`` counts users, service accounts
+    and policies."""
 
     changed: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
     failed: tuple[str, ...] = ()
     unchanged: int = 0
+    conflicts: tuple[str, ...] = ()
 
 
 async def import_users(
@@ -49,14 +56,16 @@ async def import_users(
     assert origin
     runtime = fs._context.runtime
     export = await runtime.threads.run(read_export, archive)
-    run = _Run(fs, await fs.users.list(), await fs.users.policies(), origin, dry_run)
+    notes = await fs.users.import_notes(f"rights {origin}/")
+    run = _Run(fs, await fs.users.list(), await fs.users.policies(), notes, origin, dry_run)
     return await run.bring(export, root, int(runtime.wall_time() * 1000))
 
 
 class _Run:
     def __init__(
-        self, fs: BaseClient, accounts: list[Account], policies: list[NamedPolicy], origin: str, dry_run: bool
-    ) -> None:
+        self, fs: BaseClient, accounts: list[Account], policies: list[NamedPolicy], notes: dict[str, str], origin: str,
+        dry_run: bool,
+    ) -> None:  # fmt: skip
         self._users, self._origin, self._dry_run = fs.users, origin, dry_run
         self._accounts = {account.user.name: account for account in accounts}
         self._keys = {key.access_key: (each.user.name, key) for each in accounts for key in each.keys if key.access_key}
@@ -69,7 +78,8 @@ class _Run:
         self._changed: list[str] = []
         self._left_out: list[str] = []
         self._failed: list[str] = []
-        self._unchanged = 0
+        self._conflicts: list[str] = []
+        self._unchanged, self._notes = 0, notes
 
     async def bring(self, export: IamExport, root: str, now_ms: int) -> UsersReport:
         unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
@@ -85,7 +95,35 @@ class _Run:
         for account in valid:
             await self._service_account(account, owners.get(account.parent))
         await self._end_missing(names, {account.access_key for account in valid})
-        return UsersReport(tuple(self._changed), tuple(self._left_out), tuple(self._failed), self._unchanged)
+        told = tuple(self._changed), tuple(self._left_out), tuple(self._failed)
+        return UsersReport(*told, self._unchanged, tuple(self._conflicts))
+
+    async def _note(self, what: str, state: str) -> None:
+        """Call it after the change, so that an interrupted run is not taken for a removal here."""
+        if self._notes.get(what) != state and not self._dry_run:
+            await self._users.set_import_note(f"rights {self._origin}/{what}", state)
+        self._notes[what] = state
+
+    async def _keep(self, what: str, state: str, disable: Callable[[], Awaitable[object]] | None) -> None:
+        """Leave what was changed or removed here, unless the source has ended it since.  ``disable`` is None if it does
+        not work anyway."""
+        if state != ENDED:
+            is_conflict = state != self._notes[what]
+            sentence = f"the {what}, which was changed or removed in dfs{' and changed at the source' * is_conflict}"
+            (self._conflicts if is_conflict else self._left_out).append(f"{sentence}; it stays as it is in dfs")
+        elif self._notes[what] != ENDED and disable:
+            if not await self._do(f"disable the {what}, which the source has ended", disable):
+                return
+        await self._note(what, state)
+
+    async def _keep_user(self, name: str, state: str) -> None:
+        is_on = name in self._accounts and not self._accounts[name].terms.disabled
+        await self._keep(f"user {name}", state, partial(self._users.enable, name, on=False) if is_on else None)
+
+    async def _keep_key(self, name: str, state: str) -> None:
+        owner, key = self._keys.get(name, ("", None))
+        disable = partial(self._disable, owner, key) if key and not key.terms.disabled else None
+        await self._keep(f"key {name}", state, disable)
 
     async def _do(self, sentence: str, change: Callable[[], Awaitable[object]]) -> bool:
         try:
@@ -149,7 +187,17 @@ class _Run:
 
     async def _user(self, user: SourceUser) -> bool:
         """Whether the user now has the rights of the source, and so may get its service accounts."""
-        name, account = user.name, self._accounts.get(user.name)
+        account = self._accounts.get(user.name)
+        state = ENDED if user.disabled else _digest(self._origin, user.secret, user.policies)
+        if f"user {user.name}" in self._notes and (account is None or account.terms.origin != self._origin):
+            await self._keep_user(user.name, state)
+            return False
+        if is_here := await self._follow_user(user, account):
+            await self._note(f"user {user.name}", state)
+        return is_here
+
+    async def _follow_user(self, user: SourceUser, account: Account | None) -> bool:
+        name = user.name
         if not is_user_name(name) or (account is not None and account.terms.origin != self._origin):
             reason = "dfs has its own user of that name, or an admin changed it" if account else "dfs has no such names"
             self._left_out.append(f"the user {name!r}, because {reason}; {BY_HAND}")
@@ -171,15 +219,22 @@ class _Run:
         return True
 
     async def _service_account(self, account: ServiceAccount, owner: str | None) -> None:
+        name, settings, failures = account.access_key, account.settings, len(self._failed)
+        state = ENDED if settings.terms.disabled else _digest(self._origin, account.secret, _meaning(settings))
+        holder, key = self._keys.get(name, ("", None))
+        if f"key {name}" in self._notes and (key is None or (holder, key.terms.origin) != (owner, self._origin)):
+            await self._keep_key(name, state)
+            return
         if owner is None:
             reason = f"its user {account.parent!r} is not imported"
             self._left_out.append(f"the key {account.access_key!r}, because {reason}; {BY_HAND}")
             return
-        settings = account.settings
         if settings.own_policy is not None and owner != account.parent:  # root has another name here
             settings = evolve(settings, own_policy=settings.own_policy.for_user(account.parent))
-        if await self._key(owner, account.access_key, account.secret, settings):
-            self._unchanged += 1
+        if self._is_free(owner, name, account.secret):
+            self._unchanged += await self._key(owner, name, account.secret, settings)
+            if len(self._failed) == failures:
+                await self._note(f"key {name}", state)
 
     def _is_free(self, owner: str, access_key: str, secret: str) -> bool:
         """Whether this import may set the key.  If not, the report says why."""
@@ -223,6 +278,13 @@ class _Run:
                 and not (name in service_accounts or key.terms.disabled)
             ):
                 await self._do(f"disable the key {name} of {owner}, {gone}", partial(self._disable, owner, key))
+        for kind, _, name in [what.partition(" ") for what in self._notes]:
+            if kind == "user" and name not in users:
+                if name not in self._accounts or self._accounts[name].terms.origin != self._origin:
+                    await self._keep_user(name, ENDED)
+            elif kind == "key" and name not in service_accounts:
+                if name not in self._keys or self._keys[name][1].terms.origin != self._origin:
+                    await self._keep_key(name, ENDED)
         needed = self._used_by_others | {policy.name for policy in self._brought.values() if policy}
         for name, policy in self._policies.items():
             if policy.origin == self._origin and name not in needed and not self._failed:
@@ -230,8 +292,12 @@ class _Run:
 
     async def _disable(self, owner: str, key: KeyInfo) -> None:
         settings = await self._users.key_settings(key)
-        terms = evolve(settings.terms, disabled=True, origin=self._origin)
+        terms = evolve(settings.terms, disabled=True, origin=key.terms.origin)
         await self._users.change_key(owner, key, evolve(settings, terms=terms))
+
+
+def _digest(*values: object) -> str:
+    return hashlib.sha256(ascii(values).encode()).hexdigest()[:16]
 
 
 def _meaning(settings: KeySettings) -> KeySettings:

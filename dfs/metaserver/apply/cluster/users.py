@@ -24,6 +24,7 @@ from dfs.protocol.messages import (
     RequireEncryption,
     RevokeKeys,
     Right,
+    SetImportNote,
     SetPublic,
     User,
 )
@@ -150,6 +151,14 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
 
 def require_encryption(state: Transaction, command: RequireEncryption) -> Done:
     state.put(schema.ACCESS, evolve(state.access(), at_rest=command.on))
+    return Done()
+
+
+def set_import_note(state: Transaction, command: SetImportNote) -> Done:
+    note = command.note
+    if not note.subject or "\0" in note.subject:
+        raise BadRequest("a note needs a subject without NUL")
+    state.put(schema.IMPORT_NOTES, note.subject, note if note.value else None)
     return Done()
 
 

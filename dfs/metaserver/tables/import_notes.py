@@ -1,0 +1,18 @@
+"""Reads the notes of `dfs import`."""
+
+from __future__ import annotations
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables.schema import FOLDERS, IMPORT_NOTES
+from dfs.protocol.messages.imports import MOVE_NOTE, NOTE_PAGE, ImportNote
+
+
+def page(store: IKeyValueStore, after: str) -> tuple[ImportNote, ...]:
+    return tuple(note for _, note in IMPORT_NOTES.page(store, NOTE_PAGE, start=(after + "\0",)))
+
+
+def half_moved(store: IKeyValueStore) -> dict[str, str]:
+    """The source of each folder whose move has not ended.  A folder that was removed has no properties."""
+    notes = (note for note in page(store, MOVE_NOTE) if note.subject.startswith(MOVE_NOTE))
+    sources = {note.subject.removeprefix(MOVE_NOTE): note.value for note in notes}
+    return {name: url for name, url in sources.items() if (at := FOLDERS.get(store, name)) and at.settings.properties}

@@ -1,0 +1,45 @@
+"""What `dfs import` remembers outside the folders (doc/adr/import.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+
+NOTE_PAGE = 256
+MOVE_NOTE = "move "
+"""With a top folder behind it, the subject of the note that this folder is half moved.  The value is its source."""
+
+NoteSubject = Annotated[str, Text(512)]
+
+
+@record
+class ImportNote:
+    """Only admins read and write these."""
+
+    subject: NoteSubject
+    value: Annotated[str, Text(512)]
+
+
+@record
+class SetImportNote:
+    """Store a note.  An empty value removes it."""
+
+    operation: Operation
+    note: ImportNote
+
+
+@record
+class ListImportNotes:
+    """List the notes whose subjects sort after ``after``."""
+
+    after: NoteSubject
+
+
+@record
+class ImportNotePage:
+    """A page of notes, sorted by subject.  An empty page is the end."""
+
+    notes: Annotated[tuple[ImportNote, ...], AtMost(NOTE_PAGE)]
