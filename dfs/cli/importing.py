@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 
 from attrs import asdict, evolve
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.files.tally import DELETED
 from dfs.cli.output import Bar
 from dfs.cli.sync import Printer, transfer_options
@@ -50,6 +52,9 @@ def _summary(result: ImportResult, failed: int, dry_run: bool) -> list[str]:
         return [*lines, "This was a dry run. Nothing was changed."]
     copied = f"{count(result.copied, 'version')} with {format_size(result.bytes)}"
     lines.append(f"Copied {copied}, updated {result.updated:,}, deleted {result.deleted:,}.")
+    if result.erased or result.locked:
+        locked = f" {result.locked:,} stay there too, because of locks." if result.locked else ""
+        lines.append(f"Erased {count(result.erased, 'version')} at the source.{locked}")
     others = {"expired by a lifecycle rule": result.expired, "only in dfs": result.own, "differing": result.differing}
     found = [f"{count(result.same, 'version')} equal", *(f"{n:,} {text}" for text, n in others.items() if n)]
     lines.append(f"Compared {count(result.buckets, 'bucket')}: {', '.join(found)}.")
@@ -57,15 +62,17 @@ def _summary(result: ImportResult, failed: int, dry_run: bool) -> list[str]:
         return [*lines, f"The import is not complete: see the {count(failed, 'error')} above."]
     if result.differing:
         return [*lines, "The import is not complete. If the source is in use, stop its writers and run this again."]
-    return [
-        *lines,
-        "The import is complete, but for what is left out." if result.left_out else "The import is complete.",
-    ]
+    but = ", but for what is left out" if result.left_out else ""
+    if result.may_hide:
+        return [*lines, f"dfs has all that MinIO lists{but}. MinIO does not list an object a/b behind an object a."]
+    return [*lines, f"The import is complete{but}."]
 
 
 def _options(options: argparse.Namespace, settings: Settings | None = None) -> ImportOptions:
     transfer = transfer_options(options, settings)
-    return ImportOptions(options.url, tuple(options.bucket), options.dry_run, options.delete, options.force, transfer)
+    return ImportOptions(
+        options.url, tuple(options.bucket), options.dry_run, options.delete, options.force, transfer, options.move
+    )
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -74,7 +81,8 @@ def _check(options: argparse.Namespace) -> None:
 
 async def run(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     printer = ImportPrinter(options.json, bar)
-    compared = await run_import(client, _options(options, settings), runtime, printer)
+    ask = partial(confirm, options, runtime)
+    compared = await run_import(client, _options(options, settings), runtime, printer, ask)
     tally, counts = printer.tally, printer.tally.counts
     result = evolve(
         compared, copied=counts["files"], bytes=tally.bytes, updated=counts["updated"], deleted=counts[DELETED],
@@ -93,14 +101,17 @@ def _flags(parser: Parser) -> None:
   export AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=...   the root keys of MinIO
   dfs import http://old-nas:9000 --dry-run                 show the plan
   dfs import http://old-nas:9000                           copy; typed again, it brings what changed
+  dfs import http://localhost:9000 --move --bucket photos  without room for a second copy
 
-The exit code is 0 only if the comparison at the end finds every version of the source here."""
+The exit code is 0 only if the comparison at the end finds every version that the source lists."""
     parser.set_defaults(replication=None, endpoint_url=None)
     parser.add_argument("url", metavar="URL", help="MinIO, or another S3 service")
     parser.add_argument("-n", "--dry-run", action="store_true", help="show the plan; nothing is changed")
     parser.add_argument(
         "--bucket", action="append", default=[], metavar="NAME", help="only this bucket, and no users; may be repeated"
     )
+    parser.add_argument("--move", action="store_true", help="erase each object in MinIO once dfs has proven its copy")
+    yes_flag(parser)
     parser.add_argument("--delete", action="store_true", help="follow the source even if it has deleted very much")
     parser.add_argument("--force", action="store_true", help="replace objects and settings that were changed in dfs")
     parser.add_argument("-c", "--checksum", action="store_true", help="at the end, compare all bytes of both sides")

@@ -90,6 +90,7 @@ class Client(BaseClient):
         dry_run: bool = False,
         delete: bool = False,
         force: bool = False,
+        move: bool = False,
         checksum: bool = False,
         parallel: int | None = None,
         profile: str | None = None,
@@ -99,7 +100,7 @@ class Client(BaseClient):
         progress: Observer | None = None,
     ) -> ImportResult:
         """Bring buckets, versions, settings and users from MinIO or another S3 service.  The options are the flags of
-        `dfs import`, and the functions are as for :meth:`sync`.
+        `dfs import`, and the functions are as for :meth:`sync`.  ``move`` erases at the source without asking.
 
         :raises Incomplete: something failed, or the comparison at the end found differences.
         """
@@ -110,8 +111,9 @@ class Client(BaseClient):
         )
         recorder = calls.ImportRecorder(told, found, progress)
         return await calls.import_from(
-            self, self._context, url, buckets, recorder, dry_run=dry_run, delete=delete, force=force, transfer=transfer
-        )
+            self, self._context, url, buckets, recorder, dry_run=dry_run, delete=delete, force=force, transfer=transfer,
+            move=move,
+        )  # fmt: skip
 
     @property
     def mirrors(self) -> Mirrors:

@@ -98,6 +98,8 @@ class ImportResult:
     :ivar expired: how many versions are not here because a lifecycle rule deletes them.
     :ivar own: how many names only dfs has.
     :ivar left_out: a sentence for each setting or right that dfs cannot express.
+    :ivar erased: how many versions a move has erased at the source.  The ``locked`` ones stay on both sides.
+    :ivar may_hide: MinIO still has objects, and so may have an ``a/b`` behind an ``a``, which it does not list.
     """
 
     buckets: int = 0
@@ -110,6 +112,9 @@ class ImportResult:
     expired: int = 0
     own: int = 0
     left_out: tuple[str, ...] = ()
+    erased: int = 0
+    locked: int = 0
+    may_hide: bool = False
 
 
 @frozen

@@ -303,7 +303,7 @@ class Users:
 
     async def import_notes(self, prefix: str) -> dict[str, str]:
         """For `dfs import`: the values of its notes, by the rest of their subjects."""
-        found, after = {}, prefix
+        found, after = dict[str, str](), prefix
         while after.startswith(prefix):
             if not (page := (await self._context.ask(m.ListImportNotes(after), m.ImportNotePage)).notes):
                 break

@@ -64,6 +64,10 @@ CURES = {
     ProblemKind.EXPOSED_FOLDER: Advice(
         "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
     ),
+    ProblemKind.HALF_MOVED: Advice(
+        "Keep its applications stopped. If `dfs import --move` is not running, type it again.",
+        "Each object is in dfs or in MinIO, but neither has all.",
+    ),
     ProblemKind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
 }
 START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"

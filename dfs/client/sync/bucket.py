@@ -23,6 +23,7 @@ from botocore import exceptions as boto
 from botocore.config import Config
 from botocore.session import Session
 from botocore.utils import parse_timestamp
+from xxhash import xxh3_128
 
 from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.sync.compare import Entry, Listing
@@ -385,6 +386,7 @@ class Download:
     for the length of each part.  That of an object encrypted with KMS says nothing about the bytes.
 
     :ivar is_verified: false if only the length can be checked.
+    :ivar fast_hash: of the bytes so far.
     :ivar etag: at the end, the ETag for a copy.
     """
 
@@ -400,7 +402,7 @@ class Download:
         if len(self.tags) != answer.get("TagCount", 0):
             tags = self._client.get_object_tagging(**self._object)["TagSet"]
             self.tags = [(tag["Key"], tag["Value"]) for tag in tags]
-        self.done = 0
+        self.done, self.fast_hash = 0, xxh3_128()
         form = re.fullmatch(r"[0-9a-f]{32}(?:-([1-9]\d*))?", self.etag)
         self.is_verified = use_etag and bool(form) and not answer.get("ServerSideEncryption", "").startswith("aws:kms")
         self._part_ends = self._ends(int(form[1])) if self.is_verified and form and form[1] else []
@@ -437,6 +439,7 @@ class Download:
         while self.done < end:
             pieces.append(self._read(min([end, *self._part_ends[len(self._digests) :][:1]]) - self.done))
             self._digest.update(pieces[-1])
+            self.fast_hash.update(pieces[-1])
             self.done += len(pieces[-1])
             while self._part_ends[len(self._digests) :][:1] == [self.done]:
                 self._digests.append(self._digest.digest())

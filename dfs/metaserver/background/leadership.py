@@ -126,7 +126,7 @@ class Leadership:
         for job in self.leader.periodic.values():
             job.stop()
         kinds = ProblemKind.MIRROR, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
-        for kind in (*warnings.FINDERS, *kinds):
+        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()

@@ -1,5 +1,5 @@
 """Alarms about chunk servers: chunks with a single copy and no place for another, a drain that finds no place, servers
-that do not reach one another, new folders, and folders that `dfs serve` cannot use."""
+that do not reach one another, new folders, and folders that `dfs serve` cannot use.  Also that about a move."""
 
 from __future__ import annotations
 
@@ -16,6 +16,10 @@ REPORT_LASTS = 30.0  # seconds for which a report of `dfs serve` counts
 async def round(leader: Leader) -> bool:
     for kind, find in FINDERS.items():
         leader.services.alarms.replace(kind, find(leader))
+    sources = await leader.half_moved.look()
+    if leader.active:
+        moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}
+        leader.services.alarms.replace(ProblemKind.HALF_MOVED, moves)
     return False
 
 

@@ -46,7 +46,7 @@ from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions, expiry, queries, schema, walks
+from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportWitness, UnusedFolder
@@ -126,6 +126,7 @@ class Leader:
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
         self.expiry = Cached(services.database, expiry.agenda)
         self.trash_cut = Cached(services.database, schema.TRASH_CUT.get)
+        self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members

@@ -51,6 +51,7 @@ class ProblemKind(enum.StrEnum):
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
+    HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
     DRAIN = "drain"  # the chunk server
     SLOW_LINK = "slow-link"  # the chunk server

@@ -11,6 +11,8 @@ listing   what the source says about versions
 source    the requests for that
 plan      what one name needs, or why it is in conflict
 versions  one pass over the names of a bucket
+move      the passes that also erase at the source
+eraser    the requests for that
 settings  versioning, locks, lifecycle, policy, quota, CORS and tags of a bucket
 users     users, keys and policies
 iam_export

@@ -16,6 +16,8 @@ from dfs.client.health.words import count
 from dfs.client.names import is_bucket_name
 from dfs.client.sync.bucket_settings import SETTINGS, settings_of
 from dfs.client.sync.importing import settings
+from dfs.client.sync.importing.eraser import Eraser
+from dfs.client.sync.importing.move import BucketMove
 from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
 from dfs.client.sync.importing.plan import Planner
 from dfs.client.sync.importing.record import ImportRecord
@@ -23,7 +25,7 @@ from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
 from dfs.client.sync.s3 import FromBucket
-from dfs.protocol.messages import Rule
+from dfs.protocol.messages import MOVE_NOTE, Rule, Versioning
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Provenance
 from dfs.runtime.units import format_size
@@ -39,6 +41,8 @@ class BucketImport:
 
     :param made_ms: when the bucket was made at the source, or 0.
     :ivar totals: of the survey, and later of the comparison.
+    :ivar echoes: the source's settings by which erasing there would reach others.
+    :ivar erased: how many versions a move has erased at the source.
     """
 
     def __init__(self, route: FromBucket, made_ms: int, options: ImportOptions, observer: ImportObserver) -> None:
@@ -47,9 +51,17 @@ class BucketImport:
         self._record = ImportRecord(int.from_bytes(route.runtime.entropy(8)) or 1, made_ms)
         self._source = SourceBucket(route.bucket, False, False)
         self._wanted: list[tuple[Setting[Any], Any]] = []
+        self._surveyed_as: Versioning | None = None  # the record's ``moved``, when this run began
+        self._mode: Versioning | None = None  # at the source, or before its move
         self._exists = self._follows = False
         self.scheme = Scheme.copies(1)
-        self.totals = Totals()
+        self.totals, self.erased = Totals(), 0
+        self.echoes: list[str] = []
+
+    @property
+    def is_moved(self) -> bool:
+        """Whether a move of it has begun, now or earlier."""
+        return self._record.moved is not None
 
     async def survey(self, default: Scheme) -> None:
         """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
@@ -63,6 +75,7 @@ class BucketImport:
         if not is_bucket_name(self.name):
             self._observer.warn(f"S3 clients will not see {self.name} among the buckets", "`dfs mv` can rename it")
         self._record = evolve(record, made_ms=made_ms or record.made_ms)
+        self._surveyed_as = record.moved
         await self._read_settings()
         self.totals = found = await (await self._pass()).survey()
         if ImportRecord.of(folder.settings.properties) is None:
@@ -70,6 +83,9 @@ class BucketImport:
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
+        if self._options.move:
+            steps.append(f"{found.movable:,} with {format_size(found.movable_bytes)} to erase at the source")
+            steps += [f"{found.locked:,} stay there because of locks"] if found.locked else []
         self._observer.tell(f"{self.name}: {', '.join(steps)}")
 
     def decide_on_deletions(self, keeps_trash: bool) -> None:
@@ -79,7 +95,8 @@ class BucketImport:
         if found.gone and not (self._follows or self._options.delete):
             gone = f"{count(found.gone, 'version')} with {format_size(found.gone_bytes)}"
             message = f"{self.name}: the source has deleted {gone}. That may be a mistake, so they stay here"
-            self._observer.warn(message, "add --delete to delete them here too")
+            hint = "add --delete to delete them here too" + "; no later import can" * self._options.move
+            self._observer.warn(message, hint)
 
     async def copy(self, advance: Callable[[int], None]) -> None:
         """Import the bucket.  A dry run only reports the settings that it would make."""
@@ -88,19 +105,51 @@ class BucketImport:
             made = Provenance(self._record.made_ms) if self._record.made_ms else None
             with suppress(FileExists):
                 await self._client.upload(b"", self._folder, provenance=made)
-            self._exists, self._record = True, await self._record.store(self._client, self._folder)
+            self._exists = True
+            await self._store_record(self._record)
         await self._make_settings(lambda setting: not setting.is_late or setting.name in known)
-        if is_real and self.totals.has_work:
+        if is_real and self._options.move:
+            await self._move(advance)
+        elif is_real and self.totals.has_work:
             await (await self._pass()).copy(advance, self._may_delete)
         await self._make_settings(lambda setting: setting.is_late and setting.name not in known)
-        if (unverified := self._route.counts["unverified"]) and not self._options.transfer.checksum:
+        if (unverified := self._route.counts["unverified"]) and not self._is_read_twice:
             message = f"only the length of {count(unverified, 'version')} of {self.name} was checked, not an MD5"
             self._observer.warn(message, "--checksum reads both sides again and compares them")
 
     async def compare(self) -> None:
         """Versioning or locks may have been enabled during a long copy, so the source is asked again."""
         await self._read_modes(lambda sentence: None)
-        self.totals = await (await self._pass()).compare()
+        self.totals = found = await (await self._pass()).compare()
+        if self._options.move and not self._options.dry_run and not (found.differing or found.conflicts):
+            found.differing = found.movable  # they are here, but were not erased
+            if not found.movable:
+                await self._client.users.set_import_note(MOVE_NOTE + self._folder, "")
+
+    async def _move(self, advance: Callable[[int], None]) -> None:
+        """The mark is stored before anything changes at the source, and after the last deletions were followed."""
+        if not self.is_moved:
+            if self.totals.gone:
+                await (await self._pass()).copy(None, self._may_delete)
+            await self._store_record(evolve(self._record, moved=self._mode or Versioning.OFF))
+        if self.totals.movable or self.totals.has_work:
+            await self._client.users.set_import_note(MOVE_NOTE + self._folder, self._route.bucket.service.url[:100])
+        await Eraser(self._route.bucket).begin()
+        self._source = evolve(self._source, has_versions=True)
+        rules = next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
+        may_expire = await self._client.folders.expiry(self._folder) == rules
+        move = BucketMove(self._source, self._route, await self._pass(), self._observer, may_expire, advance)
+        await move.run(has_copies=bool(self.totals.here_bytes))
+        self.erased = move.erased
+
+    async def _store_record(self, record: ImportRecord) -> None:
+        self._record = await record.store(self._client, self._folder)
+        if self._record.moved != record.moved:
+            raise FileExists("another import of it has just begun", "run only one at a time")
+
+    @property
+    def _is_read_twice(self) -> bool:
+        return self._options.transfer.checksum or self._options.move
 
     def tell_unlisted(self) -> None:
         if self.totals.unlisted:
@@ -109,15 +158,20 @@ class BucketImport:
                 f"{self.totals.an_unlisted_key!r}; the earlier copies stay. MinIO hides a/b while it has an object a"
             )
 
-    def _may_delete(self, so_far: Totals) -> bool:
-        return self._options.delete or (self._follows and not so_far.has_many_gone)
+    async def _may_delete(self, so_far: Totals) -> bool:
+        """Ask after the source was seen to lack something: a move may have begun since this import did."""
+        if not (self._options.delete or (self._follows and not so_far.has_many_gone)):
+            return False
+        record = ImportRecord.of((await self._client.folders.info(self._folder)).settings.properties)
+        return record is not None and record.moved == self._surveyed_as
 
     async def _pass(self) -> VersionImport:
         source, folders = self._source, self._client.folders
         past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
         planner = Planner(
-            self._folder, self._record.import_id, source.has_versions, source.has_locks, rules, self._options.force
-        )
+            self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
+            self.is_moved,
+        )  # fmt: skip
         return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 
     # ---- settings
@@ -131,7 +185,8 @@ class BucketImport:
         versioning, locking = settings.VersioningSetting(*shared), settings.LockSetting(*shared)
         mode, locks = await versioning.there(), await locking.there()
         self._source = SourceBucket(self._route.bucket, mode is not None, locks is not None)
-        return [(versioning, mode), (locking, locks)]
+        self._mode = mode if self._record.moved is None else self._record.moved or None
+        return [(versioning, self._mode), (locking, locks)]
 
     async def _read_settings(self) -> None:
         self._wanted = await self._read_modes(self._left_out)
@@ -148,6 +203,7 @@ class BucketImport:
         for other in (each for each in SETTINGS if each.title in settings.NEAREST):
             async for title in settings_of(self._route.bucket, [other]):
                 self._left_out(f"{title}; {settings.NEAREST[other.title]}")
+                self.echoes += [other.title] if other.title in ("replication", "notifications") else []
 
     async def _check_own_settings(self, public: tuple[Rule, ...]) -> None:
         """A folder that was here before the first import must neither publish nor drop what arrives."""
@@ -191,4 +247,4 @@ class BucketImport:
             )
         if not options.dry_run:
             record = evolve(self._record, settings={**self._record.settings, setting.name: _digest(wanted)})
-            self._record = await record.store(self._client, self._folder)
+            await self._store_record(record)

@@ -22,6 +22,7 @@ class ImportOptions:
     :ivar buckets: only these, and no users.
     :ivar delete: follow the deletions of the source, however many they are.
     :ivar force: replace what was written, deleted or set in dfs.
+    :ivar move: erase at the source what dfs has proven to hold.
     """
 
     url: str
@@ -30,6 +31,7 @@ class ImportOptions:
     delete: bool = False
     force: bool = False
     transfer: TransferOptions = TransferOptions()
+    move: bool = False
 
     def __attrs_post_init__(self) -> None:
         if "@" in self.url:

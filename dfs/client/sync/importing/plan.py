@@ -32,6 +32,7 @@ class Plan:
     :ivar gone: the source has deleted them.
     :ivar expired: how many versions are not here because a rule of expiry deletes them.
     :ivar is_own: the source does not have the name, and it was written to dfs.
+    :ivar is_locked: one of the source's versions is, so a move leaves them all there.
     """
 
     same: tuple[Pair, ...] = ()
@@ -42,6 +43,7 @@ class Plan:
     expired: int = 0
     is_own: bool = False
     conflict: str = ""
+    is_locked: bool = False
 
     @property
     def has_steps(self) -> bool:
@@ -56,6 +58,7 @@ class Planner:
     :ivar has_versions, has_locks: of the bucket at the source.
     :ivar rules: of expiry, as they are in force here.
     :ivar force: the source wins each conflict.
+    :ivar is_moved: a move has begun, so what the source lacks was not deleted.  ``has_versions`` is as it was before.
     """
 
     folder: str
@@ -64,6 +67,7 @@ class Planner:
     has_locks: bool = False
     rules: tuple[ExpiryRule, ...] = ()
     force: bool = False
+    is_moved: bool = False
 
     def fingerprint(self, version: Version | FileInfo) -> int | None:
         """The source's fingerprint of a version, or None unless this import stored it."""
@@ -77,8 +81,18 @@ class Planner:
         :param former: the files that have had the name, and that the trash or the history still keeps.
         """
         imported = {self.fingerprint(each) for each in ours}
+        if self.is_moved and not theirs:
+            return Plan(is_own=imported == {None})
+        if self.is_moved and not self.has_versions:  # the move has turned it on, so older versions were replaced
+            if theirs[-1].size is None:
+                deleted = {each.fingerprint for each in theirs}
+                return Plan(gone=tuple(each for each in ours if self.fingerprint(each) in deleted))
+            theirs = theirs[-1:]
         expired = self._expired(theirs, now_ms) - imported
         matched, missing, rest = self._match([each for each in theirs if each.fingerprint not in expired], ours)
+        if self.is_moved and not missing:  # applications may have gone on here, above what stayed at the source
+            below = ours[: ours.index(matched[-1][1])] if matched else ()
+            rest = [each for each in rest if each in below]
         by_expiry = [marker for below, marker in pairwise(ours) if self._is_by_expiry(below, marker)]
         written = [each for each in rest if self.fingerprint(each) is None and each not in by_expiry]
         if written and not theirs:
@@ -93,8 +107,9 @@ class Planner:
             tuple(pair for pair in matched if self._is_outdated(*pair, now_ms)),
             tuple(missing),
             tuple(each for each in rest if self.fingerprint(each) in there),
-            tuple(each for each in rest if self.fingerprint(each) not in there),
+            tuple(each for each in rest if self.fingerprint(each) not in there and not self.is_moved),
             len(expired),
+            is_locked=any(each.mutable and _is_locked(each.mutable.lock, now_ms) for each in theirs),
         )
         conflict = "" if self.force else self._conflict(plan, theirs, ours, written, former, now_ms)
         return Plan(conflict=conflict) if conflict else plan

@@ -8,9 +8,12 @@ from collections.abc import Mapping
 from attrs import Factory, frozen
 
 from dfs.client.base import BaseClient
+from dfs.protocol.messages import Versioning
 from dfs.protocol.values import Properties
 
-KEY = "dfs.import"
+KEY, MOVED_KEY = "dfs.import", "dfs.move"
+"""A move keeps the record under the second key.  So 0.4.0, which would follow its erasing, takes the files for
+dfs's own."""
 
 
 @frozen
@@ -18,30 +21,37 @@ class ImportRecord:
     """:ivar import_id: the imported versions have it in their Provenance.
     :ivar made_ms: when the bucket was made at the source, or 0.  Unlike an address, that does not change.
     :ivar settings: by name, a hash of each setting as it was last imported.
+    :ivar moved: the source's versioning before a move began, and None until then.  It stays for good.
     """
 
     import_id: int
     made_ms: int
     settings: Mapping[str, str] = Factory(dict)
+    moved: Versioning | None = None
 
     @classmethod
     def of(cls, properties: Properties | None) -> ImportRecord | None:
-        found = re.fullmatch(
-            r"1 ([0-9a-f]{16}) ([0-9]{1,19})((?: \w+=\w+)*)", properties.get(KEY) if properties else ""
-        )
-        return cls(int(found[1], 16), int(found[2]), dict(re.findall(r"(\w+)=(\w+)", found[3]))) if found else None
+        text = properties.get(MOVED_KEY) or properties.get(KEY) if properties else ""
+        if not (found := re.fullmatch(r"1 ([0-9a-f]{16}) ([0-9]{1,19})((?: \w+=\w+)*)(?: moved (\w+))?", text)):
+            return None
+        settings = dict(re.findall(r"(\w+)=(\w+)", found[3]))
+        return cls(int(found[1], 16), int(found[2]), settings, Versioning.__members__.get(found[4] or ""))
 
     def __str__(self) -> str:
         hashes = (f" {name}={digest}" for name, digest in sorted(self.settings.items()))
-        return f"1 {self.import_id:016x} {self.made_ms}{''.join(hashes)}"
+        moved = "" if self.moved is None else f" moved {self.moved.name}"
+        return f"1 {self.import_id:016x} {self.made_ms}{''.join(hashes)}{moved}"
 
     async def store(self, client: BaseClient, folder: str) -> ImportRecord:
         """
         Save this record in the folder's properties.  Returns the folder's record, which is another one if a second
-        import has begun at the same time.
+        import or a move has begun at the same time.
         """
         former = (await client.folders.info(folder)).settings.properties or Properties()
         if (there := ImportRecord.of(former)) and (there == self or there.import_id != self.import_id):
             return there
-        await client.folders.set_properties(folder, former.changed({KEY: str(self)}), former)
+        if there and there.moved not in (None, self.moved):
+            return there
+        values = {KEY: None, KEY if self.moved is None else MOVED_KEY: str(self)}
+        await client.folders.set_properties(folder, former.changed(values), former)
         return self

@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from attrs import evolve, frozen
 
 from dfs.client.errors import ClusterFull
-from dfs.client.health import Health
+from dfs.client.health import Health, Problem, ProblemKind, Tone
 from dfs.client.health.layout import Disk
 from dfs.client.health.room import fitting
 from dfs.client.sync.importing.listing import BadAnswer
 from dfs.disk.marks import marks_of
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import MAX_DATA, Scheme
 from dfs.protocol.values import PIECE
 from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.runtime.units import format_size
@@ -25,7 +25,15 @@ from dfs.runtime.units import format_size
 KEPT_PART = 50
 """One part in so many of each disk is left to the source, whose applications may still write there."""
 
-TOO_FULL = "add a disk; if MinIO is on these disks, --move frees its space. Do not delete objects there to make room"
+MOST_PARITY = 2
+TOO_FULL = "add a disk, and run this again; do not delete objects at the source to make room"
+RISKS = ProblemKind.EXPOSED_FOLDER, ProblemKind.FORKED, ProblemKind.READ_ONLY, ProblemKind.DISK, ProblemKind.MEMBER
+
+
+def obstacle(health: Health) -> Problem | None:
+    """A problem during which dfs must not hold the only copy of anything more.  Full disks are normal in a move."""
+    grave = (each for each in health.problems if each.kind in RISKS or each.tone is Tone.MISSING)
+    return next((each for each in grave if each.kind is not ProblemKind.FULL), None)
 
 
 def cost_of(size: int, scheme: Scheme) -> int:
@@ -59,6 +67,12 @@ class Drives:
         free, slack = disk.free + marks_of(disk.size).uploads, disk.size // 16
         is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
         return is_alike or os.path.basename(disk.path).startswith(BESIDE_MINIO)
+
+    @property
+    def scheme(self) -> Scheme:
+        """The nearest one of dfs, which a move asks for no more than MOST_PARITY."""
+        parity = min(self.parity, MOST_PARITY)
+        return Scheme(min(self.per_set - parity, MAX_DATA), parity)
 
     def share(self, size: int) -> int:
         """What each drive holds of objects with ``size`` bytes."""
@@ -97,7 +111,25 @@ class Space:
     def check_copy(self, cost: int) -> None:
         """Raises ClusterFull unless so much fits beside the source."""
         if cost > (room := self.room()):
-            raise ClusterFull(f"the copy does not fit: {self.lack(cost, room)}", TOO_FULL)
+            hint = f"if MinIO is on these disks, add --move; or {TOO_FULL}"
+            raise ClusterFull(f"the copy does not fit: {self.lack(cost, room)}", hint)
+
+    def check_move(self, drives: Drives, cost: int, at_once: int, here_bytes: int, movable_bytes: int) -> None:
+        """Raises ClusterFull unless a move has room from its beginning to its end.
+
+        :param at_once: what has to fit before more is erased than the objects with ``here_bytes``.
+        :param movable_bytes: of all objects that it will erase.
+        """
+        if cost <= self.room():
+            return
+        if at_once > (room := self.room(drives, here_bytes)):
+            message = f"the largest object and all that is locked must fit twice: {self.lack(at_once, room)}"
+            raise ClusterFull(message, "add a disk; after another move, wait five minutes for MinIO to free its space")
+        if cost > (room := self.room(drives, movable_bytes)):
+            hint = "add a disk"
+            if drives.parity and self.scheme.overhead > (lean := drives.scheme).overhead:
+                hint += f", or take MinIO's scheme with `dfs redundancy {lean.word}`"
+            raise ClusterFull(f"it does not fit even with the space that MinIO frees: {self.lack(cost, room)}", hint)
 
     def lack(self, cost: int, room: int) -> str:
         return f"with its redundancy it takes {format_size(cost)}, and there is room for {format_size(room)}"

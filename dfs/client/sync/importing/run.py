@@ -11,28 +11,38 @@ from attrs import evolve
 from dfs.client.base import BaseClient
 from dfs.client.concurrency import pause
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.health import Health
+from dfs.client.health.words import count, listed, rounded, sentence_of
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
-from dfs.client.sync.importing.room import TOO_FULL, Space
+from dfs.client.sync.importing.room import TOO_FULL, Drives, Space, obstacle
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_size
 
 if TYPE_CHECKING:
     from dfs.client.sync.bucket import Service
     from dfs.client.sync.importing.bucket import BucketImport
 
+Confirm = Callable[[str], Awaitable[None]]
+
+BYTE_RATE, VERSION_RATE = 100e6, 100  # a second, as assumed for the length of a move
+FREES_EVERY = 300  # seconds, by MinIO's default
 SPACE_TRIES = 60  # a second apart; a new leader hears from the disks, or calls them dead, within that time
 
 
 async def run_import(
-    client: BaseClient, options: ImportOptions, runtime: Runtime, observer: ImportObserver
-) -> ImportResult:
+    client: BaseClient, options: ImportOptions, runtime: Runtime, observer: ImportObserver,
+    confirm: Confirm | None = None,
+) -> ImportResult:  # fmt: skip
     """
     Run an import, and return its final comparison.  What is copied, and what fails for one name or bucket, is only told
     to the observer.
+
+    ``confirm`` is told what a move will do before it changes anything, and raises to prevent it.
 
     Raises DFSError, CommandFailed, UsageError.
     """
@@ -43,9 +53,7 @@ async def run_import(
         from dfs.client.sync.bucket import ADDRESS  # it needs boto3
 
         try:
-            return await _Import(client, service, options, runtime, observer).run()
-        except ClusterFull as error:  # the cluster's own advice may be to delete at the source
-            raise ClusterFull(error.message, TOO_FULL) from error
+            return await _Import(client, service, options, runtime, observer).run(confirm)
         except DFSError as error:
             if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
                 raise
@@ -60,15 +68,24 @@ class _Import:
         self._runtime, self._observer = runtime, observer
         self._buckets: list[BucketImport] = []
 
-    async def run(self) -> ImportResult:
+    async def run(self, confirm: Confirm | None = None) -> ImportResult:
         options, names = self._options, await self._open()
-        scheme = (await self._space()).scheme
+        scheme = (await self._space())[1].scheme
         await self._each(lambda bucket: bucket.survey(scheme))
-        has_work = any(bucket.totals.has_work for bucket in self._buckets)
-        await self._check_room()
+        has_work = options.move or any(bucket.totals.has_work for bucket in self._buckets)
+        (health, space), cost = await self._space(), sum(bucket.totals.cost for bucket in self._buckets)
+        for bucket in self._buckets:
+            bucket.decide_on_deletions(space.keeps_trash(cost))
+        if not options.move:
+            space.check_copy(cost)
+        elif self._buckets:
+            await self._prepare_move(health, space, cost, confirm)
         total = sum(bucket.totals.missing_bytes for bucket in self._buckets)
         meter = Meter(self._runtime.reactor.seconds, total, self._observer.progress)
-        await self._each(lambda bucket: bucket.copy(meter.advance))
+        try:
+            await self._each(lambda bucket: bucket.copy(meter.advance))
+        except ClusterFull as error:  # the cluster's own advice may be to delete at the source
+            raise ClusterFull(error.message, TOO_FULL) from error
         if not options.buckets:
             await self._users()
         if options.transfer.checksum or (has_work and not options.dry_run):
@@ -81,7 +98,11 @@ class _Import:
         return ImportResult(
             buckets=len(totals), same=sum(each.same for each in totals), expired=sum(each.expired for each in totals),
             differing=len(new) + sum(each.differing + each.conflicts for each in totals),
-            own=sum(each.own for each in totals),
+            own=sum(each.own for each in totals), erased=sum(bucket.erased for bucket in self._buckets),
+            locked=sum(each.locked for each in totals) if options.move else 0,
+            may_hide=self._service.is_minio and any(
+                not options.move or each.locked or each.differing or each.conflicts for each in totals
+            ),
         )  # fmt: skip
 
     async def _open(self) -> set[str]:
@@ -125,19 +146,50 @@ class _Import:
                 self._observer.failed(bucket.name, error)
                 self._buckets.remove(bucket)
 
-    async def _space(self) -> Space:
+    async def _space(self) -> tuple[Health, Space]:
         for _ in range(SPACE_TRIES):
-            if space := Space.of(await self._client.monitor.health(False, self._options.transfer.replication)):
-                return space
+            health = await self._client.monitor.health(False, self._options.transfer.replication)
+            if space := Space.of(health):
+                return health, space
             await pause(self._runtime.reactor, 1.0)
         raise Unavailable("the cluster does not tell how much room it has", "see `dfs status`, and run this again")
 
-    async def _check_room(self) -> None:
-        """Raises ClusterFull if the copy does not fit."""
-        space, cost = await self._space(), sum(bucket.totals.cost for bucket in self._buckets)
-        space.check_copy(cost)
-        for bucket in self._buckets:
-            bucket.decide_on_deletions(space.keeps_trash(cost))
+    async def _info(self) -> bytes:
+        from dfs.client.sync.importing.settings import ADMIN_API
+
+        return await self._service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}info")
+
+    async def _prepare_move(self, health: Health, space: Space, cost: int, confirm: Confirm | None) -> None:
+        """Refuse a move that could lose files or could not end, and ask."""
+        if not self._service.is_minio:
+            raise UsageError("--move erases only in MinIO", "import without it")
+        drives, buckets = Drives.parse(await self._info()), self._buckets
+        if problem := obstacle(health):
+            message = f"dfs must not get the only copy while it has a problem. {problem.summary}"
+            raise Unavailable(message, "see `dfs status`")
+        for bucket in buckets:
+            if bucket.echoes:
+                message = f"{bucket.name} has {' and '.join(bucket.echoes)}, so others would follow the move's erasing"
+                raise UsageError(message, "remove those rules first, with `mc replicate rm` or `mc event rm`")
+            if bucket.scheme.parity < drives.scheme.parity:
+                message = f"MinIO survives more lost disks than {bucket.name} would in dfs, which has {bucket.scheme}"
+                raise UsageError(message, f"give dfs all the disks, and see `dfs redundancy {drives.scheme.word}`")
+        buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
+        totals = [bucket.totals for bucket in buckets]
+        size, versions = sum(each.movable_bytes for each in totals), sum(each.movable for each in totals)
+        if not any(bucket.is_moved and bucket.totals.movable for bucket in buckets):  # its room may be on its way back
+            at_once = max(each.largest for each in totals) + sum(each.locked_cost for each in totals)
+            space.check_move(drives, cost, at_once, sum(each.here_bytes for each in totals), size)
+        waits = FREES_EVERY * (cost // max(space.room(), *(each.largest for each in totals), 1))
+        length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
+        consequence = (
+            f"the move erases {count(versions, 'version')} with {format_size(size)} in MinIO, and the only way back "
+            f"is a copy. The applications of {listed([each.name for each in buckets])} must pause for about {length}"
+        )
+        if self._options.dry_run:
+            self._observer.tell(sentence_of(consequence))
+        elif confirm:
+            await confirm(consequence)
 
     async def _users(self) -> None:
         from dfs.client.sync.importing.settings import ADMIN_API
@@ -148,7 +200,7 @@ class _Import:
             return
         try:
             archive = await service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}export-iam")
-            info = await service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}info")
+            info = await self._info()
             deployment = re.search(rb'"deploymentID": ?"([\w-]{1,64})"', info)  # it stays when the address changes
             origin = f"minio {deployment[1].decode()}" if deployment else "minio"
             root = await service.run(service.access_key)

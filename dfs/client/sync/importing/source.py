@@ -31,12 +31,12 @@ class SourceBucket:
     has_versions: bool
     has_locks: bool
 
-    async def keys(self) -> AsyncIterator[list[SourceVersion]]:
-        """The versions of each key, the oldest first.
+    async def keys(self, after: str = "") -> AsyncIterator[list[SourceVersion]]:
+        """The versions of each key, the oldest first.  Only a listing of versions begins at the key ``after``.
 
         MinIO can skip or repeat versions where a page ends, so a key that lies there is listed again by itself."""
         done = None
-        async for versions, is_last in self._pages("", PAGE):
+        async for versions, is_last in self._pages("", PAGE, after):
             for key, group in groupby(versions, attrgetter("key")):
                 if key != done:
                     is_cut = self.has_versions and not is_last and key == versions[-1].key
@@ -63,7 +63,9 @@ class SourceBucket:
             return False
         return True
 
-    async def _pages(self, prefix: str, size: int) -> AsyncIterator[tuple[tuple[SourceVersion, ...], bool]]:
+    async def _pages(
+        self, prefix: str, size: int, start: str = ""
+    ) -> AsyncIterator[tuple[tuple[SourceVersion, ...], bool]]:
         """Yield each page of versions, and whether it is the last."""
         service = self.bucket.service
         if not (self.has_versions or service.is_minio):  # some services cannot list versions at all
@@ -73,7 +75,7 @@ class SourceBucket:
             return
         query = {"versions": "", "encoding-type": "url", "prefix": prefix, "max-keys": str(size)}
         query |= {"metadata": "true"} if service.is_minio else {}
-        after: tuple[str, str] | None = ("", "")
+        after: tuple[str, str] | None = (start, "")
         while after is not None:
             place = {
                 name: value for name, value in zip(("key-marker", "version-id-marker"), after, strict=True) if value

@@ -6,11 +6,13 @@ expects to replace, so it fails if an application was faster.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Any, TypeVar
 
 from attrs import define, evolve, frozen
+from xxhash import xxh3_128
 
 from dfs.client.concurrency import for_each, locked
 from dfs.client.errors import (
@@ -24,6 +26,7 @@ from dfs.client.errors import (
     Unavailable,
 )
 from dfs.client.many import Ended
+from dfs.client.remote_file import RemoteFile
 from dfs.client.results import Mismatch
 from dfs.client.s3_metadata import properties_of, tags_of, with_tags
 from dfs.client.sync import objects
@@ -33,12 +36,14 @@ from dfs.client.sync.importing.options import FORCE, ImportObserver
 from dfs.client.sync.importing.plan import Plan, Planner, in_force
 from dfs.client.sync.importing.room import cost_of
 from dfs.client.sync.importing.source import SourceBucket
-from dfs.client.sync.route import SMALL
+from dfs.client.sync.route import PIECE, SMALL
 from dfs.client.sync.s3 import Arrival, FromBucket
-from dfs.protocol.messages import Retention, Version
+from dfs.protocol.messages import ChunkInfo, Retention, Version
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import CHECKSUM, NOTHING, Provenance
+from dfs.protocol.values import CHECKSUM, NOTHING, NodeState, Provenance
 from dfs.runtime.locks import Semaphore
+
+T = TypeVar("T")
 
 MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
 """More deletions in a bucket need --delete.  Its owner may be making room at the source."""
@@ -51,6 +56,9 @@ class Totals:
     versions.
 
     :ivar cost: what the missing versions would take on the disks.
+    :ivar largest: the highest cost of one name, and ``locked_cost`` that of all names with a locked version.
+    :ivar movable: the source's versions that a move would erase, and ``locked`` those that it would leave.
+    :ivar here_bytes: of the movable names that need no copy.
     :ivar unlisted: how many imported names the source still serves, but no longer lists.
     """
 
@@ -59,6 +67,12 @@ class Totals:
     missing: int = 0
     missing_bytes: int = 0
     cost: int = 0
+    largest: int = 0
+    locked_cost: int = 0
+    locked: int = 0
+    movable: int = 0
+    movable_bytes: int = 0
+    here_bytes: int = 0
     gone: int = 0
     gone_bytes: int = 0
     expired: int = 0
@@ -73,7 +87,13 @@ class Totals:
         self.outdated += len(plan.outdated)
         self.missing += len(plan.missing)
         self.missing_bytes += sum(each.size or 0 for each in plan.missing)
-        self.cost += sum(cost_of(each.size or 0, scheme) for each in plan.missing)
+        self.cost += (cost := sum(cost_of(each.size or 0, scheme) for each in plan.missing))
+        sizes = [each.size or 0 for each in (*plan.missing, *(pair[0] for pair in (*plan.same, *plan.outdated)))]
+        if plan.is_locked:
+            self.locked, self.locked_cost = self.locked + len(sizes), self.locked_cost + cost
+        else:
+            self.movable, self.movable_bytes = self.movable + len(sizes), self.movable_bytes + sum(sizes)
+            self.largest, self.here_bytes = max(self.largest, cost), self.here_bytes + sum(sizes) * (not cost)
         self.gone += len(plan.gone)
         self.gone_bytes += sum(each.info.size for each in plan.gone if each.info)
         self.expired += plan.expired
@@ -96,12 +116,27 @@ class Totals:
 
 
 @frozen
-class _Name:
+class Name:
     """A key with its versions on both sides, the oldest first."""
 
     key: str
     theirs: list[SourceVersion]
     ours: list[Version]
+
+
+@frozen
+class Copy:
+    """The file that holds a version of the source.
+
+    :ivar version_id: None if it was stored just now.
+    :ivar fast_hash: of the source's bytes, if they have just matched their ETag.
+    """
+
+    original: SourceVersion
+    file_id: int
+    version_id: int | None = None
+    fast_hash: bytes = b""
+    is_on_top: bool = False
 
 
 class VersionImport:
@@ -124,7 +159,7 @@ class VersionImport:
     async def survey(self) -> Totals:
         """Tell the conflicts, and change nothing."""
 
-        async def tell(name: _Name, plan: Plan) -> None:
+        async def tell(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
             if plan.conflict:
                 raise FileExists(f"{plan.conflict}, so it is left as it is", FORCE)
@@ -134,42 +169,99 @@ class VersionImport:
     async def compare(self) -> Totals:
         """Tell the differences, and change nothing."""
 
-        async def tell(name: _Name, plan: Plan) -> None:
+        async def tell(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
             if plan.has_steps:
                 found = Mismatch("different" if name.ours else "missing", self._folder + name.key, 0)
                 self._observer.differs(found if name.theirs else evolve(found, kind="extra"))
             for original, copy in plan.same if self._route.options.checksum else ():
                 if copy.info:
-                    await locked(self._large, partial(self._compare_bytes, original, copy))
+                    await self.read_back([Copy(original, copy.info.file_id, copy.version_id)])
 
         return await self._walk(tell)
 
-    async def copy(self, advance: Callable[[int], None], may_delete: Callable[[Totals], bool]) -> Totals:
-        async def carry_out(name: _Name, plan: Plan) -> None:
-            for original, copy in plan.outdated:
-                await self._update(original, copy)
-            present: int = name.ours[-1].info.file_id if name.ours and name.ours[-1].info else NOTHING
-            try:
-                for version in plan.missing:
-                    store = partial(self._store, version, present, advance)
-                    present = await (store() if (version.size or 0) <= SMALL else locked(self._large, store))
-            except (FileExists, PreconditionFailed) as error:
-                raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE) from error
-            erased = (*plan.replaced, *(plan.gone if may_delete(self._totals) else ()))
-            for each in sorted(erased, key=lambda each: each.stamp):
-                await self._erase(each, present)
+    async def copy(
+        self, advance: Callable[[int], None] | None, may_delete: Callable[[Totals], Awaitable[bool]]
+    ) -> Totals:
+        """Carry out each plan, or without ``advance`` only its deletions."""
 
-        return await self._walk(carry_out)
+        async def visit(name: Name, plan: Plan) -> None:
+            gone = plan.gone if plan.gone and await may_delete(self._totals) else ()
+            await self.carry_out(name, evolve(plan if advance else Plan(), gone=gone), advance or (lambda _: None))
+
+        return await self._walk(visit)
+
+    async def carry_out(self, name: Name, plan: Plan, advance: Callable[[int], None]) -> list[Copy]:
+        """Take the steps of a plan.  Returns the copies of all its versions but the delete markers."""
+        for original, copy in plan.outdated:
+            await self._update(original, copy)
+        pairs = (*plan.same, *plan.outdated)
+        copies = [Copy(original, copy.info.file_id, copy.version_id) for original, copy in pairs if copy.info]
+        present: int = name.ours[-1].info.file_id if name.ours and name.ours[-1].info else NOTHING
+        try:
+            for version in plan.missing:
+                stored = await self._in_turn(version, partial(self._store, version, present, advance))
+                present = stored.file_id if stored else NOTHING
+                copies += [evolve(stored, is_on_top=version is plan.missing[-1])] if stored else []
+        except (FileExists, PreconditionFailed) as error:
+            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE) from error
+        for each in sorted((*plan.replaced, *plan.gone), key=lambda each: each.stamp):
+            await self._erase(each, present)
+        return copies
+
+    async def _in_turn(self, version: SourceVersion, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        return await (work() if (version.size or 0) <= SMALL else locked(self._large, work))
+
+    # ---- proving
+
+    async def read_back(self, copies: Sequence[Copy]) -> bool:
+        """Raises ChunkUnreadable unless each has the bytes of its original.  Returns :meth:`are_whole`."""
+        return all([await self._in_turn(each.original, partial(self._read_back, each)) for each in copies])
+
+    async def are_whole(self, copies: Sequence[Copy]) -> bool:
+        """Whether each chunk survives as many lost disks as the folder asks for."""
+        return all([await self._is_whole(await self._open(each)) for each in copies])
+
+    async def _open(self, copy: Copy) -> RemoteFile:
+        client, version_id = self._client, copy.version_id
+        if not copy.is_on_top:
+            client = client.at_version(await client.versions.id_of(copy.file_id) if version_id is None else version_id)
+        file = await client.open(self._folder + copy.original.key)
+        if file.info.file_id != copy.file_id:
+            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE)
+        return file
+
+    async def _read_back(self, copy: Copy) -> bool:
+        original = copy.original
+        async with await self._open(copy) as file:
+            if copy.fast_hash:
+                found = xxh3_128()
+                for _ in range(0, file.size, PIECE):
+                    found.update(await file.read(PIECE))
+                is_same = found.digest() == copy.fast_hash
+            else:
+                async with self._route.download(original.key, self._source.entry(original)) as download:
+                    _check_listed(download, original)
+                    is_same = await self._route.has_same_bytes(download, file)
+            if not is_same:
+                hint = "fetch it from both sides, and see which is right"
+                raise ChunkUnreadable(f"its version {file.info.version_id or 'null'} differs from the source", hint)
+            return await self._is_whole(file)
+
+    async def _is_whole(self, file: RemoteFile) -> bool:
+        parity = self._scheme.parity
+        if only := file.state[2]:  # it came with the file
+            return _spare_pieces(only) >= parity
+        return all([_spare_pieces(chunk) >= parity async for chunk in self._client.chunks(file.info)])
 
     # ---- comparing
 
-    async def _walk(self, visit: Callable[[_Name, Plan], Awaitable[None]]) -> Totals:
-        async def work(name: _Name) -> None:
+    async def _walk(self, visit: Callable[[Name, Plan], Awaitable[None]]) -> Totals:
+        async def work(name: Name) -> None:
             try:
-                name, plan = await self._plan(name)
+                plan = await self.plan(name)
                 if plan.gone or plan.replaced:  # a gap in a long listing is no proof
-                    name, plan = await self._plan(evolve(name, theirs=await self._source.versions(name.key)))
+                    plan = await self.plan(name := evolve(name, theirs=await self._source.versions(name.key)))
                 if plan.gone and not name.theirs and await self._source.can_read(name.key):
                     self._totals.unlisted += 1
                     self._totals.an_unlisted_key = name.key
@@ -183,20 +275,25 @@ class VersionImport:
             except DFSError as error:
                 self._observer.failed(self._folder + name.key, error)
 
-        await for_each(self._route.runtime.reactor, self._names(), work, self._route.options.small_files)
+        await for_each(self._route.runtime.reactor, self.names(), work, self._route.options.small_files)
         return self._totals
 
-    async def _plan(self, name: _Name) -> tuple[_Name, Plan]:
+    def cost(self, name: Name) -> int:
+        """About what its missing versions take on the disks."""
+        here = {self._planner.fingerprint(each) for each in name.ours}
+        return sum(cost_of(each.size or 0, self._scheme) for each in name.theirs if each.fingerprint not in here)
+
+    async def plan(self, name: Name) -> Plan:
         theirs, planner = name.theirs, self._planner
-        if name.ours or planner.rules:
+        if name.ours or planner.rules or planner.is_moved:
             theirs = [await self._source.described(each) for each in theirs]
         plan = planner.plan(theirs, name.ours, self._service.now_ms)
         if plan.missing and self._has_past:
             former = [each.info async for each in self._client.history.former(self._folder + name.key)]
             plan = planner.plan(theirs, name.ours, self._service.now_ms, former)
-        return name, plan
+        return plan
 
-    async def _names(self) -> AsyncIterator[_Name]:
+    async def names(self, only_theirs: bool = False) -> AsyncIterator[Name]:
         """Merges the two listings."""
         stored, last, has_rights = self._stored(""), "", False
         here = await anext(stored, None)
@@ -206,62 +303,57 @@ class VersionImport:
                 has_rights = True
             if (key := theirs[0].key) <= last:  # the service does not sort as S3 does
                 found = await anext(self._stored(key), None)
-                yield _Name(key, theirs, found.ours if found and found.key == key else [])
+                yield Name(key, theirs, found.ours if found and found.key == key else [])
                 continue
             last, ours = key, []
             while here is not None and here.key <= key:
                 if here.key == key:
                     ours = here.ours
-                else:
+                elif not only_theirs:
                     yield here
                 here = await anext(stored, None)
-            yield _Name(key, theirs, ours)
-        while here is not None:
+            yield Name(key, theirs, ours)
+        while here is not None and not only_theirs:
             yield here
             here = await anext(stored, None)
 
-    async def _stored(self, prefix: str) -> AsyncIterator[_Name]:
+    async def _stored(self, prefix: str) -> AsyncIterator[Name]:
         """The names of the folder, without its marker."""
         versions: list[Version] = []
         async for version in self._client.versions.list(self._folder + prefix):
             if versions and versions[0].name != version.name:
-                yield _Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
+                yield Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
                 versions = []
             if version.name != self._folder:
                 versions.append(version)
         if versions:
-            yield _Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
-
-    async def _compare_bytes(self, original: SourceVersion, copy: Version) -> None:
-        async with self._route.download(original.key, self._source.entry(original)) as download:
-            _check_listed(download, original)
-            async with await self._client.at_version(copy.version_id).open(copy.name) as file:
-                if not await self._route.has_same_bytes(download, file):
-                    hint = "fetch it from both sides, and see which is right"
-                    raise ChunkUnreadable(f"its version {copy.version_id or 'null'} differs from the source", hint)
+            yield Name(versions[0].name.removeprefix(self._folder), [], versions[::-1])
 
     # ---- the steps
 
-    async def _store(self, version: SourceVersion, present: int, advance: Callable[[int], None]) -> int:
-        """
-        Store a version as the successor of the file ``present``.  Returns the id of the file that has the name then.
-        """
+    async def _store(self, version: SourceVersion, present: int, advance: Callable[[int], None]) -> Copy | None:
+        """Store a version as the successor of the file ``present``.  A delete marker has no Copy."""
         name, age_ms = self._folder + version.key, max(0, self._service.now_ms - version.time_ms)
-        provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, version.is_null)
+        is_null = version.is_null or not self._planner.has_versions
+        provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, is_null)
+        downloads: list[Download] = []
 
         def arrival(download: Download) -> Arrival:
             _check_listed(download, version)
+            downloads.append(download)
             properties = objects.to_properties(download.headers, download.tags, version.entry, is_verbatim=True)
             lock = TagsAndLock.parse((), download.headers).lock if self._source.has_locks else None
             return Arrival(properties.changed({CHECKSUM: download.checksum or None}), provenance, lock, present)
 
         if version.size is None:
             await self._client.versions.delete(name, if_version=present, provenance=provenance)
-            present = NOTHING
+            copy = None
         else:
-            present = (await self._route.store(version.key, self._source.entry(version), advance, arrival)).file_id
+            stored = await self._route.store(version.key, self._source.entry(version), advance, arrival)
+            fast_hash = downloads[-1].fast_hash.digest() if downloads[-1].is_verified else b""
+            copy = Copy(version, stored.file_id, None, fast_hash)
         self._observer.ended(Ended(name, "", version.size or 0, False, None))
-        return present
+        return copy
 
     async def _update(self, original: SourceVersion, copy: Version) -> None:
         assert original.mutable is not None and copy.info is not None
@@ -300,6 +392,13 @@ class VersionImport:
         except Locked as error:
             raise _still_locked("does not have one of its versions", error) from error
         self._observer.deleted(version.name)
+
+
+def _spare_pieces(chunk: ChunkInfo) -> int:
+    """How many of its copies or shards may be lost, counting only those on servers that are in service."""
+    pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(each,) for each in chunk.replicas]
+    alive = sum(any(each.state is NodeState.ALIVE for each in replicas) for replicas in pieces)
+    return alive - (chunk.stripe.scheme.data if chunk.stripe else 1)
 
 
 def _check_listed(download: Download, version: SourceVersion) -> None:

@@ -39,7 +39,7 @@ def read_as_anything(body):
     bucket, taken = SimpleNamespace(name="b", service=service), 0
     with contextlib.suppress(BadRequest):
         taken += bool(parse_page(body))
-    for kind in (settings.VersioningSetting, settings.LockSetting, *settings.OPTIONAL):
+    for kind in {settings.VersioningSetting, settings.LockSetting, *settings.OPTIONAL} - {settings.SlashSetting}:
         with contextlib.suppress(BadRequest):
             try:
                 kind(bucket, None, str).there().send(None)

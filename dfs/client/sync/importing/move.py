@@ -1,0 +1,240 @@
+"""Moves the versions of one bucket: what dfs has proven to hold is erased at the source.
+
+Names go in batches, each no larger than the room on the disks.  A batch takes these steps:
+
+1. Copy what is missing, as any import does.
+2. Read every version back, and see that each of its chunks has all its copies or shards.
+3. Wait until the cluster has no problem.
+4. List the names at the source again.  If one has changed, an application is still running, and the move stops.
+5. Erase the versions by id, the oldest of each name first.
+
+A kill at any point leaves two things true.  Each version is whole on one side at least.  And the source shows the
+present version of a name or none, never an older one.  Nothing is kept of a batch, so the next run proves anew.
+
+Passes are repeated until one erases nothing, because erasing ``a`` makes MinIO list the ``a/b`` behind it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from typing import TypeVar
+
+from attrs import Factory, define
+
+from dfs.client.concurrency import for_each, pause
+from dfs.client.errors import ClusterFull, DFSError, FileNotFound, Unavailable
+from dfs.client.sync.bucket import Refused, Replaced
+from dfs.client.sync.importing.eraser import Eraser
+from dfs.client.sync.importing.listing import SourceVersion
+from dfs.client.sync.importing.options import ImportObserver
+from dfs.client.sync.importing.room import TOO_FULL, Space, obstacle
+from dfs.client.sync.importing.source import SourceBucket
+from dfs.client.sync.importing.versions import Copy, Name, VersionImport
+from dfs.client.sync.s3 import FromBucket
+from dfs.protocol.errors import FileTooLarge
+
+T = TypeVar("T")
+
+BATCH, BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
+POLL, QUIET, PATIENCE = 1.0, 10.0, 900.0
+"""Seconds between two looks, until a wait is explained, and until it is given up."""
+
+FOR_ROOM = "room on the disks; MinIO frees that of erased objects only every five minutes"
+
+
+class StillWritten(DFSError):
+    """An application writes to a bucket that is being moved."""
+
+    exit_code = 1
+
+
+@define
+class _Batch:
+    """:ivar after: the key that was listed before its first one."""
+
+    after: str = ""
+    names: list[Name] = Factory(list)
+    cost: int = 0
+
+
+class BucketMove:
+    """The folder must be marked as moved, and the source's versioning be on.
+
+    :param may_expire: the source's own rules delete the versions that dfs leaves out as expired.
+    :ivar erased: how many versions so far.
+    """
+
+    def __init__(
+        self, source: SourceBucket, route: FromBucket, versions: VersionImport, observer: ImportObserver,
+        may_expire: bool, advance: Callable[[int], None],
+    ) -> None:  # fmt: skip
+        self._source, self._route, self._versions, self._observer = source, route, versions, observer
+        self._may_expire, self._advance = may_expire, advance
+        self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
+        self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
+        self._failed: set[str] = set()
+        self._room = self._progress = self.erased = 0
+        self._full_since: float | None = None
+
+    async def run(self, has_copies: bool) -> None:
+        """Raises DFSError.
+
+        :param has_copies: some names are here already.  They go first, because that makes room.
+        """
+        if has_copies:
+            await self._pass(copies=False)
+        former = 0
+        while (progress := await self._pass()) not in (0, former) or self._full_since is not None:
+            former = progress  # a source that only pretends to erase would get the same pass for ever
+
+    async def _pass(self, copies: bool = True) -> int:
+        """Returns the sum of the fingerprints that it has erased."""
+        self._progress, batch, has_failed_to_fit = 0, _Batch(), False
+        async for name in self._versions.names(only_theirs=True):
+            self._check_quiet(name.theirs)
+            cost = self._versions.cost(name)
+            if name.key in self._failed or (cost and not copies):
+                continue
+            if batch.names and (len(batch.names) >= BATCH or batch.cost + cost > min(self._room, BATCH_COST)):
+                has_failed_to_fit |= not await self._move(batch)
+                batch = _Batch(batch.names[-1].key)
+            if cost > self._room:
+                await self._wait_for_room(cost)
+            batch.names.append(name)
+            batch.cost += cost
+        if not (await self._move(batch) and not has_failed_to_fit):
+            await self._after_full_disks()
+        else:
+            self._full_since = None
+        return self._progress
+
+    async def _move(self, batch: _Batch) -> bool:
+        """Returns False if the disks took less than they had promised."""
+        proven: dict[str, Name] = {}
+        weak: list[tuple[Name, Sequence[Copy]]] = []
+        full: list[str] = []
+
+        async def copy(name: Name) -> None:
+            try:
+                if not full and (copies := await self._copy(name)) is not None:
+                    if await self._versions.read_back(copies):
+                        proven[name.key] = name
+                    else:
+                        weak.append((name, copies))
+            except (ClusterFull, FileTooLarge):
+                full.append(name.key)
+            except Unavailable:
+                raise
+            except (Replaced, FileNotFound):  # MinIO's listing may be older than the erasing; the next pass will tell
+                pass
+            except DFSError as error:
+                self._fail(name.key, error)
+
+        async def heal() -> str:
+            while weak and await self._versions.are_whole(weak[-1][1]):
+                name, _ = weak.pop()
+                proven[name.key] = name
+            return f"all copies or shards of {self._route.prefix}{weak[-1][0].key}" if weak else await self._look()
+
+        await for_each(self._reactor, _each_of(batch.names), copy, self._route.options.small_files)
+        self._room = 0 if full else max(0, self._room - batch.cost)
+        if proven or weak:
+            await self._wait(heal)
+            await self._erase(await self._unchanged(batch.after, proven))
+        return not full
+
+    async def _copy(self, name: Name) -> Sequence[Copy] | None:
+        """Returns the copies of the name's versions, or None if it has to stay at the source."""
+        plan = await self._versions.plan(name)
+        if plan.conflict:  # the survey or the comparison tells it
+            return None
+        if plan.expired and not self._may_expire:
+            raise Refused("lifecycle rules that only dfs has would delete it", "remove them with `dfs expire`")
+        copies = await self._versions.carry_out(name, plan, self._advance)
+        return None if plan.is_locked else copies
+
+    async def _unchanged(self, after: str, proven: dict[str, Name]) -> list[Name]:
+        """The uploads are listed first, so each is either among them or has ended before the second listing."""
+        unfinished, last, same = await self._eraser.unfinished(), max(proven), set()
+        async for theirs in self._source.keys(after):
+            self._check_quiet(theirs)
+            if (key := theirs[0].key) in proven and theirs == proven[key].theirs:
+                same.add(key)
+            if key >= last:
+                break
+        found = []
+        for key, name in proven.items():
+            theirs = name.theirs if key in same else await self._source.versions(key)
+            if theirs and theirs != name.theirs[-len(theirs) :]:
+                raise self._still_written(key)
+            if key in unfinished and any(each.is_null for each in theirs):
+                self._fail(key, Refused("an upload could still replace it", "end that with `mc rm --incomplete`"))
+            elif theirs:
+                found.append(Name(key, theirs, []))
+        return found
+
+    async def _erase(self, names: list[Name]) -> None:
+        rank = 0
+        while versions := [name.theirs[rank] for name in names]:
+            refused = await self._eraser.erase(versions)
+            if not refused.keys() <= {each.key for each in versions}:
+                raise Refused(f"the source refuses to erase: {next(iter(refused.values()))}")
+            for each in versions:
+                if each.key in refused:
+                    self._fail(each.key, Refused(f"it is here, but the source does not erase it: {refused[each.key]}"))
+                else:
+                    self._progress, self.erased = self._progress + each.fingerprint, self.erased + 1
+            rank += 1
+            names = [name for name in names if len(name.theirs) > rank and name.key not in refused]
+
+    def _fail(self, key: str, error: DFSError) -> None:
+        self._failed.add(key)
+        self._observer.failed(self._route.prefix + key, error)
+
+    def _check_quiet(self, theirs: Sequence[SourceVersion]) -> None:
+        """A time in the future comes from a clock that was wrong."""
+        if self._began_ms <= theirs[-1].time_ms < self._service.now_ms + 1000:
+            raise self._still_written(theirs[-1].key)
+
+    def _still_written(self, key: str) -> StillWritten:
+        hint = "stop the applications of this bucket, and run the same command again; nothing is lost"
+        return StillWritten(f"{key!r} was changed at the source during the move", hint)
+
+    # ---- waiting
+
+    async def _look(self, cost: int = 0) -> str:
+        """What the cluster lacks for going on, or "".  Only who needs room learns of more."""
+        health = await self._route.client.monitor.health(False, self._route.options.replication)
+        if (space := Space.of(health)) is None:
+            return "the reports of all disks"
+        self._room = space.room() if cost else min(self._room, space.room())
+        if problem := obstacle(health):
+            return f"the end of a problem: {problem.summary}"
+        return FOR_ROOM if cost > self._room else ""
+
+    async def _wait_for_room(self, cost: int) -> None:
+        if self.erased:
+            await pause(self._reactor, POLL)  # the disks report a moment later what was just stored
+        await self._wait(lambda: self._look(cost))
+
+    async def _after_full_disks(self) -> None:
+        if self._progress or self._full_since is None:
+            self._full_since = self._reactor.seconds()
+        elif self._reactor.seconds() - self._full_since > PATIENCE:
+            raise ClusterFull("the disks stay full", TOO_FULL)
+        await pause(self._reactor, POLL)
+
+    async def _wait(self, lacking: Callable[[], Awaitable[str]]) -> None:
+        began, told = self._reactor.seconds(), ""
+        while what := await lacking():
+            if (waited := self._reactor.seconds() - began) > PATIENCE:
+                kind = ClusterFull if what == FOR_ROOM else Unavailable
+                raise kind(f"the move has waited in vain for {what}", "see `dfs status`, and run this again")
+            if waited > QUIET and what != told:
+                self._observer.tell(f"waiting for {(told := what)}")
+            await pause(self._reactor, POLL)
+
+
+async def _each_of(items: Iterable[T]) -> AsyncIterator[T]:
+    for item in items:
+        yield item

@@ -1,0 +1,117 @@
+"""One bucket of a MinIO, in memory, with the habits that matter to a move."""
+
+import hashlib
+import io
+import json
+from datetime import UTC, datetime
+from types import SimpleNamespace
+from urllib.parse import quote
+
+from dfs.client.errors import FileNotFound, Unavailable
+from dfs.client.sync.bucket import Service
+
+LOCKED = "<X-Amz-Object-Lock-Legal-Hold>ON</X-Amz-Object-Lock-Legal-Hold>"
+
+
+class FakeMinio(Service):
+    """
+    :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
+    :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
+    """
+
+    def __init__(self):
+        self.url, self.now_ms = "http://minio.test", 1_700_000_000_000
+        self.is_minio = self.allows_any_origin = True
+        self.client, self.meta = self, SimpleNamespace(events=SimpleNamespace(register=lambda *_, **__: None))
+        self.objects, self.uploads, self.versioning, self.parity, self.is_replicated = {}, [], "", 0, False
+        self.hook, self.is_dead = lambda step: None, False
+
+    def put(self, key, body, is_locked=False):
+        self.now_ms += 2000
+        version_id = str(self.now_ms) if self.versioning else "null"
+        etag = hashlib.md5(body or b"").hexdigest()
+        version = SimpleNamespace(id=version_id, body=body, time_ms=self.now_ms, etag=etag, is_locked=is_locked)
+        self.objects[key] = [*(each for each in self.objects.get(key, ()) if each.id != version_id), version]
+
+    def _step(self, name):
+        self.hook(name)
+        if self.is_dead:
+            raise Unavailable("killed")
+
+    async def run(self, function, *arguments):
+        return function(*arguments)
+
+    async def call(self, operation, **parameters):
+        self._step(operation)
+        if not hasattr(self, operation):
+            raise FileNotFound(operation)
+        return getattr(self, operation)(**parameters)
+
+    async def host_id(self, bucket):
+        return ""
+
+    async def probe_cors(self):
+        pass
+
+    async def identity(self, bucket):
+        return ""
+
+    async def buckets(self):
+        return {"old": 1}
+
+    async def document(self, bucket, query, most, path=""):
+        if path.endswith("info"):
+            drives = [{}] * 2 * max(1, self.parity)
+            return json.dumps({"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}).encode()
+        if "versioning" in query:
+            return f"<V><Status>{self.versioning}</Status></V>".encode()
+        if "versions" not in query:
+            raise FileNotFound("no such setting")
+        self._step("list")
+        keys = (key for key in sorted(self.objects) if key.startswith(query["prefix"]))
+        seen = (key for key in keys if key > query.get("key-marker", "") and key.rpartition("/")[0] not in self.objects)
+        rows = "".join(_listed(key, each) for key in seen for each in reversed(self.objects[key]))
+        head = "<IsTruncated>false</IsTruncated><EncodingType>url</EncodingType>"
+        return f"<ListVersionsResult>{head}{rows}</ListVersionsResult>".encode()
+
+    def get_object(self, Bucket, Key, VersionId="null"):
+        self._step("get_object")
+        for each in self.objects.get(Key, ()):
+            if each.id == VersionId:
+                answer = {"Body": io.BytesIO(each.body), "ETag": each.etag, "ContentLength": len(each.body)}
+                return answer | {"ResponseMetadata": {"HTTPHeaders": {"etag": each.etag}}}
+        raise FileNotFound(Key)
+
+    def get_bucket_replication(self, Bucket):
+        return {"Rules": self.is_replicated}
+
+    def get_bucket_versioning(self, Bucket):
+        return {"Status": self.versioning}
+
+    def put_bucket_versioning(self, Bucket, VersioningConfiguration):
+        self.versioning = VersioningConfiguration["Status"]
+
+    def list_multipart_uploads(self, Bucket):
+        return {"Uploads": [{"Key": key} for key in self.uploads]}
+
+    def delete_objects(self, Bucket, Delete):
+        for each in Delete["Objects"]:
+            self.delete_object(Bucket, **each)
+        return {}
+
+    def delete_object(self, Bucket, Key, VersionId):
+        assert not any(each.is_locked for each in self.objects[Key])
+        self.objects[Key] = [each for each in self.objects[Key] if each.id != VersionId]
+        if not self.objects[Key]:
+            del self.objects[Key]
+        self._step("erased")
+        return {}
+
+
+def _listed(key, version):
+    time = datetime.fromtimestamp(version.time_ms / 1000, UTC).isoformat()
+    fields = f"<Key>{quote(key)}</Key><VersionId>{version.id}</VersionId><LastModified>{time}</LastModified>"
+    if version.body is None:
+        return f"<DeleteMarker>{fields}</DeleteMarker>"
+    metadata = f"<UserMetadata>{LOCKED * version.is_locked}</UserMetadata><Internal/>"
+    return f"<Version>{fields}<Size>{len(version.body)}</Size><ETag>{version.etag}</ETag>{metadata}</Version>"

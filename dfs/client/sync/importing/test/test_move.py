@@ -1,0 +1,190 @@
+"""A move from a fake MinIO into a simulated cluster."""
+
+from attrs import evolve
+
+from dfs.client.errors import Unavailable
+from dfs.client.remote_file import RemoteFile
+from dfs.client.sync.calls import ImportRecorder
+from dfs.client.sync.importing import move, run, versions
+from dfs.client.sync.importing.options import ImportOptions
+from dfs.client.sync.importing.room import Space
+from dfs.client.sync.importing.test.minio import FakeMinio
+from dfs.gateway.test.simulated import GatewayCase
+from dfs.runtime.errors import UsageError
+
+
+class Told(ImportRecorder):
+    def __init__(self):
+        super().__init__()
+        self.errors = []
+
+    def failed(self, name, error):
+        self.errors.append(error.message)
+
+
+class MoveTests(GatewayCase):
+    def setUp(self):
+        super().setUp()
+        self.minio, self.do = FakeMinio(), self.cluster.run
+        self.patch(move, "PATIENCE", 5.0)
+
+    def bring(self, move=True, confirm=None, **flags):
+        self.told, self.minio.is_dead = Told(), False
+        options = ImportOptions(self.minio.url, ("old",), move=move, **flags)
+        return self.do(run._Import(self.fs, self.minio, options, self.fs._context.runtime, self.told).run(confirm))
+
+    def stored(self):
+        """By key the bodies of the versions in dfs, oldest first."""
+
+        async def read():
+            found = {}
+            async for each in self.fs.versions.list("old/"):
+                if key := each.name.removeprefix("old/"):
+                    body = each.info and await self.fs.at_version(each.version_id).read(each.name)
+                    found.setdefault(key, []).insert(0, body)
+            return found
+
+        return self.do(read())
+
+    def there(self):
+        return {key: [each.body for each in found] for key, found in self.minio.objects.items()}
+
+    def fill(self, objects):
+        for key, bodies in objects.items():
+            for body in bodies:
+                self.minio.put(key, body)
+
+    def once(self, step, action):
+        def hook(name):
+            if name == step:
+                self.minio.hook = lambda name: None
+                action()
+
+        self.minio.hook = hook
+
+    def kill(self):
+        self.minio.is_dead = True
+
+    def problems(self):
+        self.cluster.world.clock.advance(3)
+        return [each.kind for each in self.do(self.fs.monitor.health()).problems]
+
+    def test_kills(self):
+        """Killed after each kind of step, again and again, it loses nothing and never bares an older version."""
+        wanted = {"a": [b"1", None, b"2"], "a/hidden": [b"3"], "b": [b"4", b"5", None], "c\n": [bytes(200_000)]}
+        self.minio.versioning = "Enabled"
+        self.fill(wanted)
+        steps = ["put_bucket_versioning", "get_bucket_versioning", "get_object", "list_multipart_uploads"]
+        for step in *steps, "delete_objects", *["erased"] * 8:
+            self.once(step, self.kill)
+            self.assertRaises(Unavailable, self.bring)
+            stored, there = self.stored(), self.there()
+            for key, bodies in wanted.items():
+                left = there.get(key, [])
+                self.assertEqual(left, bodies[len(bodies) - len(left) :])
+                self.assertIn(bodies, (left, stored.get(key)))
+        self.assertEqual(self.problems(), ["half-moved"])
+        self.bring(move=False, delete=True, force=True)
+        self.assertEqual((self.bring().differing, self.stored(), self.there(), self.problems()), (0, wanted, {}, []))
+
+    def test_import_beside_it(self):
+        """An import that began before the move does not follow its erasing."""
+        self.fill({"a": [b"1"]})
+        self.bring(move=False)
+        buckets = []
+        self.patch(run._Import, "_each", lambda importing, step: _note(buckets, importing, step))
+        self.bring(move=False, delete=True)
+        self.bring()
+        self.do((self.do(buckets[0]._pass())).copy(None, buckets[0]._may_delete))
+        self.assertEqual((self.stored(), self.there()), ({"a": [b"1"]}, {}))
+
+    def test_writer(self):
+        """A write stops the move before anything is erased.  The next one follows it, without versioning here."""
+        self.fill({"changed": [b"1"], "deleted": [b"2"]})
+        self.once("list_multipart_uploads", lambda: self.fill({"changed": [b"new"], "deleted": [None]}))
+        self.bring()
+        self.assertIn("'changed' was changed", *self.told.errors)
+        self.assertEqual(self.there(), {"changed": [b"1", b"new"], "deleted": [b"2", None]})
+        self.bring()
+        self.assertEqual((self.stored(), self.there()), ({"changed": [b"new"]}, {}))
+        self.assertFalse(self.do(self.fs.folders.info("old/")).settings.versioning)
+
+    def test_slow_upload(self):
+        """One that began before the move ends as version null with its old time, which is not erased unseen."""
+        self.fill({"open": [b"1"], "slow": [b"2"]})
+        self.minio.uploads = ["open"]
+        late = {"body": b"late", "etag": "f" * 32 + "x"}
+        self.once("list_multipart_uploads", lambda: vars(self.minio.objects["slow"][0]).update(late))
+        self.bring()
+        self.assertEqual(self.there(), {"open": [b"1"], "slow": [b"late"]})
+        self.assertEqual(self.bring().differing, 1)
+        self.assertEqual((self.stored()["slow"], self.there()), ([b"late"], {"open": [b"1"]}))
+
+    def test_wrong_bytes(self):
+        """Nothing is erased that reads back otherwise, whether it was copied just now or earlier."""
+
+        async def read(file, size):
+            return b"?"
+
+        self.fill({"a": [b"1"]})
+        self.patch(RemoteFile, "read", read)
+        for _ in range(2):
+            self.bring()
+            self.assertIn("differs from the source", *self.told.errors)
+            self.assertEqual(self.there(), {"a": [b"1"]})
+
+    def test_missing_copy(self):
+        """Nothing is erased while a chunk lacks a copy, or while the cluster has a problem."""
+        self.fill({"a": [b"1"]})
+        spare = versions._spare_pieces
+        lacking = self.patch(versions, "_spare_pieces", lambda chunk: spare(evolve(chunk, replicas=chunk.replicas[1:])))
+        self.assertIn("all copies or shards of old/a", self.assertRaises(Unavailable, self.bring).message)
+        lacking.restore()
+        self.patch(move, "obstacle", lambda health: health.problems[0])
+        self.assertRaises(Unavailable, self.bring)
+        self.assertEqual(self.there(), {"a": [b"1"]})
+
+    def test_what_stays(self):
+        """Locked names and conflicts stay.  What was deleted before the move does not come back."""
+        self.minio.versioning = "Enabled"
+        self.fill({"deleted": [b"1"], "ours": [b"2"], "locked": [b"3"]})
+        self.minio.put("locked", b"4", is_locked=True)
+        self.bring(move=False)
+        del self.minio.objects["deleted"]
+        self.minio.put("ours", b"theirs")
+        self.s3.put_object(Bucket="old", Key="ours", Body=b"ours")
+        result = self.bring(delete=True)
+        self.assertEqual((result.erased, result.locked, result.differing, result.may_hide), (0, 2, 1, True))
+        self.s3.put_object(Bucket="old", Key="locked", Body=b"5")
+        self.assertEqual(self.bring().differing, 1)
+        self.assertEqual(self.stored(), {"locked": [b"3", b"4", b"5"], "ours": [b"2", b"ours"]})
+
+    def test_full_disks(self):
+        """Without room for a trash, an import follows no deletion."""
+        self.fill({"a": [b"1"], "b": [b"2"]})
+        self.bring(move=False)
+        del self.minio.objects["a"]
+        self.patch(Space, "keeps_trash", lambda space, cost: False)
+        self.assertEqual((self.bring(move=False).differing, len(self.stored())), (1, 2))
+
+    def test_refusals(self):
+        """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
+
+        async def no(consequence):
+            raise UsageError(consequence)
+
+        self.fill({"a": [b"1"]})
+        self.assertIn("must pause", str(self.assertRaises(UsageError, self.bring, confirm=no)))
+        self.bring(dry_run=True)
+        self.minio.is_replicated = True
+        self.assertIn("replication", str(self.assertRaises(UsageError, self.bring)))
+        self.minio.is_replicated, self.minio.parity = False, 2
+        self.do(self.fs.folders.set_redundancy("", "2"))
+        self.assertIn("survives more", str(self.assertRaises(UsageError, self.bring)))
+        self.assertEqual((self.stored(), self.minio.versioning), ({}, ""))
+
+
+async def _note(buckets, importing, step):
+    buckets += importing._buckets
+    for bucket in importing._buckets:
+        await step(bucket)
