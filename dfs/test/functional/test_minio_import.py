@@ -26,7 +26,7 @@ class ImportTests(GuideCase):
         estate.set_up(self.url, KEYS)
         estate.fill(self.theirs, range(60))
         put_in_parts(self.theirs, "versioned", "film", LARGE, b"end")
-        beside, first, last, in_place = self.blocks("from-minio.md")
+        beside, first, last, in_place = self.blocks("from-minio.md")[:4]  # bench/lab/move.py has the rest
         served = self.serve_as(beside)
         self.ours = boto_client(f"http://{self.address(1)}:9100", KEYS)
 
