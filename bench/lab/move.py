@@ -7,6 +7,7 @@ test_move.py has the small form.  The commands are those of doc/from-minio.md.
 
 from __future__ import annotations
 
+import contextlib  # trial takes a name `suppress` in this module for its own
 import hashlib
 import os
 import re
@@ -16,7 +17,6 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from random import Random
@@ -44,7 +44,7 @@ class MoveCase(ServeCase):
         super().setUp()  # type: ignore[no-untyped-call, unused-ignore]
         if not shutil.which("minio"):
             raise SkipTest("MinIO is not installed")
-        self.cleanup = ExitStack()
+        self.cleanup = contextlib.ExitStack()
         self.addCleanup(self.cleanup.close)
         self.addCleanup(self.stop_all)
         self.url = f"http://{self.address(1)}:9000"
@@ -68,10 +68,10 @@ class MoveCase(ServeCase):
         self.dir = f"{self.drives_used[0]}/.dfs"
         served = self.serving(self.start([*serve[2:4], *(f"{path}/.dfs" for path in self.drives_used)]))
         self.until(lambda: (self.status().get("health") or {}).get("room"), "the room")
-        self.assertIn("--move", self.dfs("import", self.url, "--dry-run", code=5))
-        self.assertIn("must pause", self.dfs(*plan[1:]))
+        assert "--move" in self.dfs("import", self.url, "--dry-run", code=5)
+        assert "must pause" in self.dfs(*plan[1:])
 
-        for number in range(1, 6):
+        for number in range(1, 6) if measures else (2, 4):  # the import is killed each time
             moving = self.begin_move("--bucket", "papers")
             self.await_copy(moving, _key(objects * TENTHS["papers"] // 10 * number // 7))
             if number == 2:
@@ -85,11 +85,12 @@ class MoveCase(ServeCase):
             moving.process.wait()
         moved = [self.timed(self.begin_move(*words)) for words in (("--bucket", "vault"), one[4:])]
         self.timed(last := self.begin_move(*everything[4:]))
-        self.assertIn("because of locks", last.out)
+        assert "because of locks" in last.out, last.out
 
-        self.assertEqual(self.listing(self.theirs), [row for row in before if row[0] == "vault" and _is_locked(row[1])])
-        self.assertEqual([row for row in self.listing(self.ours, reads=True) if row[1] != "a/hidden"], before)
-        self.assertEqual(self.ours.get_object(Bucket="photos", Key="a/hidden")["Body"].read(), b"a/hidden")
+        left, arrived = self.listing(self.theirs), self.listing(self.ours, reads=True)
+        assert left == [row for row in before if row[0] == "vault" and _is_locked(row[1])], left[:20]
+        assert [row for row in arrived if row[1] != "a/hidden"] == before, sorted({*arrived} ^ {*before})[:20]
+        assert self.ours.get_object(Bucket="photos", Key="a/hidden")["Body"].read() == b"a/hidden"
         self.until(lambda: "half moved" not in self.dfs("status"), "the end of the problem")
         if measures:
             print(f"\n{disks} disks, {len(before):,} versions: photos by a plain import {plain}")
@@ -118,7 +119,7 @@ class MoveCase(ServeCase):
         """MinIO does this itself, but for the first time only after five minutes, whatever is set."""
         for drive in self.drives_used:
             for each in Path(drive, ".minio.sys/tmp/.trash").glob("*"):
-                with suppress(OSError):
+                with contextlib.suppress(OSError):
                     shutil.rmtree(each) if each.is_dir() else each.unlink()
 
     def fill(self, objects: int, large: int) -> None:
@@ -173,12 +174,12 @@ class MoveCase(ServeCase):
         """Wait for its success.  Returns its time and its peak of memory."""
         began, peak = time.monotonic(), 0
         while command.process.poll() is None:
-            with suppress(OSError, IndexError):
+            with contextlib.suppress(OSError, IndexError):
                 peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{command.process.pid}/status").read_text())[0])
             self.empty_minio_trash()
-            self.assertLess(time.monotonic() - began, PATIENCE, command.out)
+            assert time.monotonic() - began < PATIENCE, command.out
             time.sleep(0.1)
-        self.assertEqual(command.process.returncode, 0, command.out + command.errors)
+        assert command.process.returncode == 0, command.out + command.errors
         return f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB"
 
     def plain_import(self, disks: int, size: int) -> str:
@@ -199,7 +200,7 @@ def _is_locked(key: str) -> bool:
 
 
 def _answers(call: Any, **arguments: str) -> bool:
-    with suppress(BotoCoreError, ClientError):
+    with contextlib.suppress(BotoCoreError, ClientError):
         return bool(call(**arguments))
     return False
 

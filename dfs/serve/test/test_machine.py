@@ -258,6 +258,15 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in labels.report(machine).present}, {"nas"})
 
+    def test_disk_in_a_drive_of_minio(self):
+        """It is served, and reported with the command that hides it."""
+        self.start(self.a)
+        self.stop()
+        (drive := Path(self.a).resolve().parent).joinpath(".minio.sys").mkdir()
+        (exposed,) = labels.report(self.start(self.a)).unused
+        self.assertEqual((list(self.names()), exposed.is_exposed), ([self.a], True))
+        self.assertIn(f" {drive}/.dfs`", exposed.sentence)
+
     def test_member_of_another_side(self):
         """It does not run, and its disk keeps the notes of its side.  Then it is set aside, beside an earlier one."""
         machine = self.start(self.a, self.b)

@@ -341,6 +341,11 @@ class LabelTests(SafetyCase):
             self.do(self.fs.monitor.report_disks(ReportDisks(host, (), (), unused)))
             self.assertEqual([each.kind for each in self.health().problems], ["unused-folder"] * len(unused))
 
+    def test_exposed_folder(self):
+        """A folder that MinIO could erase is a problem of its own kind."""
+        self.report(unused=(UnusedFolder("/mnt/b", "MinIO can erase /mnt/b", is_exposed=True),))
+        self.assertEqual([each.kind for each in self.health().problems], ["exposed-folder"])
+
     def test_no_alarm_of_a_former_leader(self):
         """A report that outlasts the leadership raises no alarm there, because nothing would end it."""
         self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
