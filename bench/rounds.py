@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from statistics import median
 
 Figures = dict[str, dict[str, list[float]]]
@@ -38,13 +38,20 @@ def alternate(columns: Mapping[str, Callable[[int, float], dict[str, float]]], r
     return figures
 
 
-def table(corner: str, figures: Figures) -> str:
-    """The medians, in Markdown."""
-    names = list(next(iter(figures.values())))
-    lines = [f"| {corner} | {' | '.join(names)} |", "|---" + "|--:" * len(names) + "|"]
+def table(corner: str, figures: Figures, ratios: Sequence[tuple[str, str]] = ()) -> str:
+    """The medians, in Markdown.
+
+    :param ratios: pairs of columns.  A pair that was measured gets a further column: the first divided by the second.
+    """
+    names = list(next(iter(figures.values()), ()))
+    ratios = [pair for pair in ratios if set(pair) <= set(names)]
+    heads = [*names, *map(" / ".join, ratios)]
+    lines = [f"| {corner} | {' | '.join(heads)} |", "|---" + "|--:" * len(heads) + "|"]
     for row, columns in figures.items():
-        values = (median(columns[name]) for name in names)
-        lines.append(f"| {row} | {' | '.join(f'{value:,.{int(value < 20)}f}' for value in values)} |")
+        values = {name: median(columns[name]) for name in names}
+        cells = [f"{value:,.{(value < 20) + (value < 2)}f}" for value in values.values()]
+        cells += [f"{values[above] / values[below]:.2f}" if values[below] else "" for above, below in ratios]
+        lines.append(f"| {row} | {' | '.join(cells)} |")
     return "\n".join(lines)
 
 

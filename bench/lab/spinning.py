@@ -1,12 +1,12 @@
 """Emulated spinning disks: ext4 on a loop device over ``spinning.c``.  Needs root, a C compiler and FUSE.
 
-    disk = SpinningDisk(folder, "disk1", cleanup, size=4 << 30)      # serve `disk.path`
-    disk.set(seek=0, rate=0)                                         # fill it quickly
-    disk.set()                                                       # 10 ms a seek and 180 MB/s again
-    disk.drop_cache()
-    before = disk.counts()
-    ...
-    seeks = (disk.counts() - before).read_seeks
+disk = SpinningDisk(folder, "disk1", cleanup, size=4 << 30)      # serve `disk.path`
+disk.set(seek=0, rate=0)                                         # fill it quickly
+disk.set()                                                       # 10 ms a seek and 180 MB/s again
+disk.drop_cache()
+before = disk.counts()
+...
+seeks = (disk.counts() - before).read_seeks
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Real programs work on one mount, and a second mount checks what the cluster has.
 
-    python -m bench.mount.programs
+python -m bench.mount.programs
 """
 
 from __future__ import annotations

@@ -66,6 +66,16 @@ class Dfs(Side):
         return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]
 
 
+class OtherDfs(Dfs):
+    """Another installation, to compare a change with."""
+
+    name = "before"
+
+    def __init__(self, machines: Sequence[int], program: str) -> None:
+        super().__init__(machines)
+        self.cluster.dfs_program = [program]
+
+
 class EncryptedDfs(Dfs):
     name = "dfs, disk key"
 

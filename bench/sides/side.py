@@ -10,11 +10,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
+from bench.lab.spinning import SpinningDisk
 from dfs.gateway.s3.auth.signature import REGION, moment_of
 from dfs.gateway.test.links import presign
 from dfs.test.harness import DFS, Process, ServeCluster, require, wait
@@ -78,6 +79,17 @@ class Side:
         os.makedirs(path := os.path.join(self.cluster.folder, name), exist_ok=True)
         return path
 
+    def use_spinning_disks(self) -> None:
+        """Mount an emulated spinning disk on the folder of each disk.  Call it before :meth:`begin`."""
+        self.cluster.at_end((cleanup := ExitStack()).close)
+        for disk in (Path(each) for own in self.disks for each in own):
+            disk.rmdir()
+            SpinningDisk(disk.parent, disk.name, cleanup, 16 << 30)
+
+    def hide_sha_instructions(self) -> None:
+        """Make OpenSSL and Go compute SHA-256 as on an x86 CPU without them.  Call it before :meth:`begin`."""
+        self.cluster.environment |= {"OPENSSL_ia32cap": ":~0x20000000", "GODEBUG": "cpu.sha=off"}
+
     def spawn(self, name: str, *command: str) -> None:
         self.running.append(self.cluster.spawn_logged(name, command))
 
@@ -116,6 +128,10 @@ class Side:
     def start(self, is_new: bool) -> None:
         """Start all machines."""
         raise NotImplementedError
+
+    def launch(self, is_new: bool = False) -> None:
+        """Start all machines, and wait as little as possible."""
+        self.start(is_new)
 
     def begin(self) -> None:
         self.start(is_new=True)

@@ -1,0 +1,97 @@
+"""Uploads by the programs that people use, each at its defaults."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from random import Random
+
+from attrs import frozen
+
+from bench.rounds import warm
+from bench.sides.side import Side
+from dfs.gateway.test.clients import client_environment
+from dfs.test.harness import require
+
+MIB = 1 << 20
+
+
+@frozen
+class Upload:
+    """The commands name the ``{bucket}``, the server's ``{url}`` and the folders of :class:`Files`.
+
+    :ivar unit: the bytes that count as one in the rate, or 0 if files are counted.
+    :ivar first: a command that runs before, and is not timed.
+    """
+
+    label: str
+    command: str
+    folders: tuple[str, ...]
+    unit: int = 0
+    first: str = ""
+
+
+RESTIC = "restic --quiet --no-cache --repo s3:{url}/{bucket}"
+UPLOADS = {
+    "rclone": Upload("rclone copy, small files", "rclone copy {small} s3:{bucket}", ("small",)),
+    "mc": Upload("mc mirror, small files", "mc mirror --quiet {small} s3/{bucket}", ("small",)),
+    "restic": Upload(
+        "restic backup, MiB", RESTIC + " backup {small} {photos}", ("small", "photos"), MIB, RESTIC + " init"
+    ),
+    "s5cmd": Upload("s5cmd cp, MiB", "s5cmd --endpoint-url {url} cp {large}/0/0 s3://{bucket}/file", ("large",), MIB),
+}
+"""By the name of the program."""
+
+
+@frozen
+class Files:
+    """Folders of random bytes below ``root``.  Each is made at its first use."""
+
+    root: Path
+
+    def folder(self, name: str, scale: float) -> Path:
+        """``small``: 2,000 of 512 bytes to 128 KiB.  ``photos``: 100 of 1 to 5 MiB.  ``large``: one of 512 MiB."""
+        if not (folder := self.root / f"{name}-{scale}").exists():
+            draw = Random(1)
+            sizes = {
+                "small": [int(2 ** draw.uniform(9, 17)) for _ in range(int(2000 * scale) or 1)],
+                "photos": [draw.randrange(MIB, 5 * MIB) for _ in range(int(100 * scale) or 1)],
+                "large": [int(512 * MIB * scale)],
+            }
+            for number, size in enumerate(sizes[name]):
+                (inner := folder / str(number // 100)).mkdir(parents=True, exist_ok=True)
+                (inner / str(number)).write_bytes(os.urandom(size))
+        return folder
+
+
+def prepare(side: Side, upload: Upload, bucket: str, files: Files, scale: float) -> tuple[int, Callable[[], float]]:
+    """Make the bucket and the files.  Returns how many units there are, and a function that uploads them and returns
+    the units a second."""
+    folders = {name: files.folder(name, scale) for name in upload.folders}
+    sizes = [path.stat().st_size for folder in folders.values() for path in folder.glob("*/*")]
+    count = max(1, round(sum(sizes) / upload.unit)) if upload.unit else len(sizes)
+    environment = client_environment(side.url, side.keys, side.cluster.folder, "") | {
+        "RCLONE_CONFIG_S3_TYPE": "s3",
+        "RCLONE_CONFIG_S3_PROVIDER": "Minio",
+        "RCLONE_CONFIG_S3_ENV_AUTH": "true",
+        "RCLONE_CONFIG_S3_ENDPOINT": side.url,
+        "MC_HOST_s3": side.url.replace("//", f"//{':'.join(side.keys)}@"),
+        "RESTIC_PASSWORD": "bench",
+    }
+
+    def run(command: str) -> float:
+        words = [word.format(bucket=bucket, url=side.url, **folders) for word in command.split()]
+        began = time.monotonic()
+        done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False, timeout=3600)
+        require(done.returncode == 0, f"{' '.join(words)}: {done.stderr[-2000:]}")
+        return count / (time.monotonic() - began)
+
+    side.wait_for("PUT", bucket)
+    if upload.first:
+        run(upload.first)
+    warm(3 * sum(sizes))
+    return count, partial(run, upload.command)
