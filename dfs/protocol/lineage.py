@@ -73,6 +73,11 @@ class Lineage:
         return self.runs[count - 1] if (count := self._until_change) else None
 
     @property
+    def stage(self) -> tuple[tuple[Run, ...], Run | None]:
+        """It differs after the beginning of a run, and after its first change.  A witness is written at once then."""
+        return self.runs[-1:], self.changed_run
+
+    @property
     def _until_change(self) -> int:
         return bisect_left(self.runs, self.changes, key=lambda run: run.changes)
 

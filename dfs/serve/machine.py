@@ -172,6 +172,11 @@ class Machine:
         return tuple(dict.fromkeys((*self.notes.members.values(), *here, *hints)))
 
     @property
+    def own_side(self) -> tuple[str, ...]:
+        """The addresses without the hints, which may lead to another side of a fork."""
+        return tuple(self.notes.members.values())
+
+    @property
     def shown_host(self) -> str:
         """As in an address, where IPv6 has brackets."""
         return str(Address(self.host, 0)).rpartition(":")[0]

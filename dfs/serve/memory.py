@@ -28,11 +28,6 @@ class Served:
     paths: tuple[str, ...]
 
 
-def _runs(served: Served) -> object:
-    """It differs after the beginning of a run, and after its first change."""
-    return served.position.runs, served.position.changed_run
-
-
 class Memory:
     """:ivar latest: of these disks.  It may not be written yet.
     :ivar served_from: the paths that it had at the start.
@@ -71,7 +66,7 @@ class Memory:
         self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)))
         written = self._written
         is_alike = written is not None and evolve(written, position=latest.position) == latest
-        if not (is_alike and written and _runs(written) == _runs(latest)) or self._is_due():
+        if not (is_alike and written and written.position.stage == latest.position.stage) or self._is_due():
             await self.write()
 
     def _is_due(self) -> bool:

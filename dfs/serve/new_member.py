@@ -155,7 +155,7 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Cal
             is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, place), HANGS_AFTER, runtime.reactor)
         if is_unfinished:
             servers.has_members = True
-            meta = tuple(machine.notes.members.values())  # a hint may lead to the side that was chosen against
+            meta = machine.own_side
             client = connect(meta, runtime=runtime, login=evolve(machine.login, meta=meta))
             try:
                 return await restore.finish(runtime, cluster_of(machine), place, meta, client, tell)

@@ -215,7 +215,7 @@ async def _served(machine: Machine, runtime: Runtime) -> LineageReport | None:
     end = runtime.reactor.seconds() + LEADER_WAIT
     while runtime.reactor.seconds() < end and len(machine.held_back) < len(machine.notes.members):
         with suppress(DFSError):
-            async with connect(machine.addresses, runtime=runtime, login=machine.login, patience=2.0) as client:
+            async with connect(machine.own_side, runtime=runtime, login=machine.login, patience=2.0) as client:
                 if epoch_of((served := await client.monitor.lineage()).term) == machine.notes.epoch:
                     return served
         await pause(runtime.reactor, POLL)
@@ -225,14 +225,14 @@ async def _served(machine: Machine, runtime: Runtime) -> LineageReport | None:
 async def _keep(machine: Machine, runtime: Runtime, tell: Callable[[str], None], served: LineageReport) -> str:
     """The served side stays as it is, and gets the files that only the other sides have."""
     try:
-        async with connect(machine.addresses, runtime=runtime, login=machine.login) as client:
+        async with connect(machine.own_side, runtime=runtime, login=machine.login) as client:
             await witnesses.report(machine, client, served)
             if not (await client.monitor.lineage()).open_forks:
                 return "the cluster serves that state already, and no fork is open"
             nodes = [node for node in await client.operator.nodes() if node.state is not NodeState.DEAD]
         elsewhere = (node.address for node in nodes if node.name not in machine.notes.disks)
         addresses = tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *elsewhere)))
-        settings = Settings(machine.key, machine.addresses, addresses, False, True, restore.PATIENCE, True)
+        settings = Settings(machine.key, machine.own_side, addresses, False, True, restore.PATIENCE, True)
         report = await Rebuild(runtime, settings, restore.teller(tell)).run()
     except DFSError as error:
         raise CommandFailed(f"the fork is still open: {error.message}", "run this command again") from error

@@ -23,6 +23,7 @@ from dfs.serve.machine import Machine
 ANSWER_FILE = "recover.answer"
 TIMEOUT = 60.0
 POLL = 0.1
+STOP = "stop the running `dfs serve`, then run this command again"
 AGAIN = "start `dfs serve`, then run this command again if it does not go on"
 
 
@@ -51,9 +52,10 @@ async def send(machine: Machine, runtime: Runtime) -> str:
         answer.unlink(missing_ok=True)
         _replace(asking, os.fsencode(machine.options.base))
         while not answer.exists():
+            if not (asking.exists() or _draft(answer).exists() or answer.exists()):
+                raise CommandFailed("the running `dfs serve` could not write its answer", "see its log", 5)
             if runtime.reactor.seconds() > end and asking.exists():
-                hint = "stop it, then run this command again"
-                raise CommandFailed("the running `dfs serve` does not answer", hint, 5)
+                raise CommandFailed("the running `dfs serve` does not answer", STOP, 5)
             if runtime.reactor.seconds() > end:  # large tables take long
                 await machine.tend_once()
                 if await _busy_disk(machine) is None:
@@ -62,7 +64,8 @@ async def send(machine: Machine, runtime: Runtime) -> str:
         message, hint, exit_code = json.loads(answer.read_bytes())
         answer.unlink()
     except OSError as error:
-        raise CommandFailed(f"cannot use {error.filename}: {error.strerror}", "run this as the disks' owner") from error
+        hint = "run this as the disks' owner" if isinstance(error, PermissionError) else STOP
+        raise CommandFailed(f"cannot use {error.filename or busy.path}: {error.strerror}", hint) from error
     finally:
         with suppress(OSError):
             asking.unlink()
@@ -93,11 +96,20 @@ def _take(path: str) -> str | None:
     """What the request says, or None if nobody waits for it any more."""
     asking = Path(path, RECOVER_FILE)
     age, base = time.time() - asking.stat().st_mtime, os.fsdecode(asking.read_bytes())
-    asking.unlink()
-    return base if abs(age) < TIMEOUT else None
+    if abs(age) >= TIMEOUT:
+        asking.unlink()
+        return None
+    asking.rename(_draft(Path(path, ANSWER_FILE)))  # it shows that an answer will come
+    return base
+
+
+def _draft(path: Path) -> Path:
+    return path.with_name(f"{path.name}.new")
 
 
 def _replace(path: Path, content: bytes) -> None:
-    new = path.with_name(f"{path.name}.new")
-    new.write_bytes(content)
-    new.rename(path)
+    try:
+        _draft(path).write_bytes(content)
+        _draft(path).rename(path)
+    finally:
+        _draft(path).unlink(missing_ok=True)

@@ -401,7 +401,7 @@ def _origin(progress: Progress) -> str:
     if progress.path:
         without = f", without that on {', '.join(progress.lost)}" * bool(progress.lost)
         wrote = f" This member last wrote at {_when(progress.wall_ms)}." * bool(progress.wall_ms)
-        rest = f"The files that were stored later are added. {later}"
+        rest = f"Later files are added from the disks in use. {later}"
         if progress.has_every_change:
             rest = "It has every change, unless the cluster has gone on without this disk since then."
         return f"the cluster goes on from the metadata on {progress.path}{without}.{wrote} {rest} {trash}"

@@ -87,14 +87,14 @@ class Witness:
         self.position = position
         if self._number != self._numbers.last:
             self._number, self._stored_at, self._is_owed = self._numbers.last, now, True
-        if saved is not None and not set(saved.runs) & set(position.runs):
+        if saved is not None and saved.runs[-1:] != position.runs[-1:]:
             self._is_owed = True  # the tables forget old runs, and would take the file for a fork some day
         is_last, is_rested = now >= self._stored_at + EVERY, now >= self._written_at + EVERY
         if not self._is_owed:
             self._before = position
         if not self._is_owed or not self._writing.called:
             return
-        is_new_run = self._before is not None and self._before.runs[-1:] != position.runs[-1:]
+        is_new_run = self._before is not None and self._before.stage != position.stage
         if position == saved:
             self._is_owed = not is_last
         elif is_new_run or (is_rested and (is_news or is_last)):

@@ -33,7 +33,7 @@ MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
 GROWTH = "#/growth"
-SECOND_PORT = "9100"  # for a gateway beside the one that runs
+SECOND_GATEWAY = "--gateway", "127.0.0.1:9100", "--https", "off"  # private, because it may accept revoked keys
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
 WAIT = Advice("Wait: it heals by itself.")
@@ -323,7 +323,7 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
     return [
         keep,
         step("Or go on from the other side.", "You can choose again later.", "--recover", host, f"/{path}"),
-        step(look, "It changes nothing.", "--read-only", host, f"/{path}", "--gateway", SECOND_PORT),
+        step(look, "It changes nothing.", "--read-only", host, f"/{path}", *SECOND_GATEWAY),
     ]
 
 

@@ -31,7 +31,7 @@ class WitnessTests(StoreCase):
     def test_follows_what_is_stored(self) -> None:
         """The first commit is saved at once, later ones after a minute, and then the disk rests."""
         saved = [self.tell(2), self.tell(2, stores=True), self.tell(3), self.tell(4, stores=True), self.tell(5)]
-        saved += [self.tell(5, EVERY), self.tell(6, EVERY), self.tell(10, EVERY, runs=RUNS)]
+        saved += [self.tell(5, EVERY), self.tell(6, EVERY), self.tell(7, EVERY)]
         self.assertEqual(saved, [0, 0, 3, 3, 3, 5, 5, 5])
 
     def test_new_run_and_stop(self) -> None:
@@ -41,9 +41,9 @@ class WitnessTests(StoreCase):
         self.assertEqual([*saved, self.saved()], [2, 10, 10, 11])
 
     def test_old_runs(self) -> None:
-        """An idle folder does not keep a position until the tables have forgotten its runs."""
+        """An idle folder follows each new run, so the tables never forget all that its position names."""
         self.tell(2, stores=True)
-        self.assertEqual(self.tell(10, runs=RUNS[2:]), 10)
+        self.assertEqual([self.tell(2, EVERY), self.tell(2, EVERY), self.tell(10, runs=RUNS)], [2, 2, 10])
 
     def test_dispensable(self) -> None:
         """A write that fails is tried again, and a damaged file counts as none."""

@@ -419,7 +419,7 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(commands(given)[:3], [
             "dfs serve --recover --from /mnt/2/metadata /mnt/2",
             "dfs serve --recover --from /mnt/1/aside /mnt/1",
-            "dfs serve --read-only --from /mnt/1/aside --gateway 9100 /mnt/1",
+            "dfs serve --read-only --from /mnt/1/aside --gateway 127.0.0.1:9100 --https off /mnt/1",
         ])  # fmt: skip
 
     def test_hardware(self):
