@@ -83,9 +83,9 @@ class MoveCase(ServeCase):
                 self.start_minio()
             moving.process.kill()
             moving.process.wait()
-        moved = [self.timed(self.begin_move(*words)) for words in (("--bucket", "vault"), one[4:])]
-        self.timed(last := self.begin_move(*everything[4:]))
-        assert "because of locks" in last.out, last.out
+        self.move("--bucket", "papers")
+        moved = [self.move(*words) for words in (("--bucket", "vault"), one[4:], everything[4:])]
+        assert "because of locks" in self.moving.out, self.moving.out
 
         left, arrived = self.listing(self.theirs), self.listing(self.ours, reads=True)
         assert left == [row for row in before if row[0] == "vault" and _is_locked(row[1])], left[:20]
@@ -161,7 +161,19 @@ class MoveCase(ServeCase):
         return sorted(rows)
 
     def begin_move(self, *words: str) -> Process:
-        return self.spawn_logged("move", self.command("import", self.url, "--move", "--yes", *words, "--dir", self.dir))
+        command = self.command("import", self.url, "--move", "--yes", *words, "--dir", self.dir)
+        self.moving = self.spawn_logged("move", command)
+        return self.moving
+
+    def move(self, *words: str) -> str:
+        """It is typed again while it is refused because MinIO has not yet freed the room of the bucket before."""
+
+        def attempt() -> str:
+            found = self.timed(moving := self.begin_move(*words))
+            assert not moving.process.returncode or "wait five minutes" in moving.errors, moving.out + moving.errors
+            return "" if moving.process.returncode else found
+
+        return str(self.until(attempt, "the room", PATIENCE))
 
     def await_copy(self, moving: Process, key: str) -> None:
         def has_come() -> bool:
@@ -171,7 +183,7 @@ class MoveCase(ServeCase):
         self.until(has_come, f"the copy of {key}", PATIENCE)
 
     def timed(self, command: Process) -> str:
-        """Wait for its success.  Returns its time and its peak of memory."""
+        """Wait for its end.  Returns its time and its peak of memory."""
         began, peak = time.monotonic(), 0
         while command.process.poll() is None:
             with contextlib.suppress(OSError, IndexError):
@@ -179,14 +191,14 @@ class MoveCase(ServeCase):
             self.empty_minio_trash()
             assert time.monotonic() - began < PATIENCE, command.out
             time.sleep(0.1)
-        assert command.process.returncode == 0, command.out + command.errors
         return f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB"
 
     def plain_import(self, disks: int, size: int) -> str:
         """Into a cluster on empty disks."""
         served = self.serve(2, self.plug("spare", disks, size))
         command = self.command("import", self.url, "--bucket", "photos", "--dir", self.dir)
-        found = self.timed(self.spawn_logged("plain", command))
+        found = self.timed(plain := self.spawn_logged("plain", command))
+        assert not plain.process.returncode, plain.errors
         self.power_off(served)
         return found
 

@@ -124,7 +124,8 @@ class Space:
             return
         if at_once > (room := self.room(drives, here_bytes)):
             message = f"the largest object and all that is locked must fit twice: {self.lack(at_once, room)}"
-            raise ClusterFull(message, "add a disk; after another move, wait five minutes for MinIO to free its space")
+            hint = "add a disk; or finish the move of another bucket, and wait five minutes for MinIO to free its space"
+            raise ClusterFull(message, hint)
         if cost > (room := self.room(drives, movable_bytes)):
             hint = "add a disk"
             if drives.parity and self.scheme.overhead > (lean := drives.scheme).overhead:
