@@ -43,9 +43,9 @@ class MemberLineage:
     def acknowledged(self, epoch: int | None) -> Lineage:
         """What a cluster of that epoch must contain, for this member to be of no further use.
 
-        The end of its log counts only if a recovery has gone on from a minority, which may lack that end.  Otherwise it
-        would have reached the cluster, had it been committed."""
-        is_doubtful = self.end is not None and self.end.epoch != epoch and len(self.end.configuration.voters) > 2
+        The end of its log counts only if a recovery has gone on without it, from members that may lack that end.
+        Otherwise it would have reached the cluster, had it been committed."""
+        is_doubtful = self.end is not None and self.end.epoch != epoch
         return self.logged if is_doubtful else self.committed
 
 

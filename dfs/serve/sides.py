@@ -30,7 +30,8 @@ from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
 
 ASK_INTERVAL = 2.0  # seconds, while no leader is seen and no other side either
-RIVALS_LAST = 60.0  # seconds under our own leader, for which an address of another side is asked
+RIVALS_LAST = 86400.0  # seconds under our own leader, for which an address of another side is asked
+RIVALS_FRESH = 60.0  # seconds for which it is asked in every round; later that is the time between two questions
 
 
 class Sides:
@@ -154,7 +155,9 @@ class Sides:
         reports = [report] if report else []
         machine.add_rivals(report.rivals if report else ())
         is_due = not leader and now - self._asked_at >= ASK_INTERVAL
-        if machine.rivals or is_due or not is_ours or (report and not self._is_as_known(report, leader)):
+        if machine.rivals:  # a machine that was put back may not know this one, and recover on its own much later
+            is_due |= now - max(machine.rivals.values()) < RIVALS_FRESH or now - self._asked_at >= RIVALS_FRESH
+        if is_due or not is_ours or (report and not self._is_as_known(report, leader)):
             self._asked_at = now
             reports += await self._ask_all(status)
         if followed != machine.recoveries_followed:
@@ -164,7 +167,8 @@ class Sides:
         machine.is_led = self.served is not None or bool(is_ours and leader and report is None)
         if machine.is_led:
             self._led_at = now
-            machine.rivals = {address: at for address, at in machine.rivals.items() if now - at < RIVALS_LAST}
+            recent = ((address, at) for address, at in machine.rivals.items() if now - at < RIVALS_LAST)
+            machine.rivals = {address: at for address, at in recent if address not in machine.own_side}
         return is_ours and (report is None or (self.served is not None and leader == report.node == self.served.node))
 
     def _is_as_known(self, report: LineageReport, leader: str) -> bool:

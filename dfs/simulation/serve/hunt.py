@@ -15,6 +15,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import CHUNKS, disk_of, is_metadata_disk
 from dfs.serve.members import VOTERS
+from dfs.serve.sides import RIVALS_FRESH
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve import images
 from dfs.simulation.serve.drives import ROOT
@@ -179,6 +180,8 @@ class Hunt:
         for machine in owner.machines:
             if await owner.health() is None:
                 await owner.recover(machine)
+        if len(owner.machines) > 1:  # another machine may have recovered long ago, and asks rarely by now
+            await self._watch(RIVALS_FRESH)
 
     async def _unplug_twins(self) -> None:
         with suppress(DFSError):

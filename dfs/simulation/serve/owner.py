@@ -215,7 +215,8 @@ class Owner:
         step = steps[-1 if other_side else 0]
         base = step.commands[0][step.commands[0].index("--from") + 1]
         named = [each for each in self.machines if f" on {each.name}" in step.text or each.host.ip in step.text]
-        await self.recover((named or self.machines)[0], base)
+        machine = (named or self.machines)[0]
+        await self.recover(machine, base.replace(ROOT, machine.metadata))  # a member tells its path as it sees it
         return True
 
     async def rebuild(self) -> None:
