@@ -108,6 +108,7 @@ class RunLoop:
         self.serving = True
         self._neighbours[self._cluster, self._config.node] = self._followed
         self._reach(Membership(self.core.configuration))
+        self.core.started()
         self._ticker.start()
         self.ask_turn()
 

@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 FIRST = 0.1
 LIMIT = 10.0
+SOONEST = 0.05
 
 
 def full_jitter(
@@ -32,6 +33,15 @@ def full_jitter(
         return random.random() * min(bound, limit)
 
     return delay
+
+
+def while_starting(delay: float, age: float) -> float:
+    """Shorten the delay of a caller that began ``age`` seconds ago and has never been answered.
+
+    Its peer is probably starting too.  The caller notices that at most a fifth of the time late, for some twenty
+    further tries in all.
+    """
+    return min(delay, max(SOONEST, age / 5))
 
 
 class Backoff:

@@ -35,7 +35,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
-from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader
+from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader, NotReady
 from dfs.protocol.interfaces import IConnection, PeerInfo
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import (
@@ -57,6 +57,7 @@ from dfs.protocol.messages.health import disk_info
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.backoff import while_starting
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -210,6 +211,7 @@ class Reporter:
     def __init__(self, status: NodeStatus, link: Connector, refused: Callable[[str], None]) -> None:
         self._status, self._link, self._refused = status, link, refused
         self._clock = status.runtime.reactor
+        self._began = self._clock.seconds()
         self._stopped = False
         self._kicked = False
         self._sleep: Deferred[None] | None = None
@@ -263,7 +265,8 @@ class Reporter:
                 self._stopped = True
                 self._refused(str(error))
             except DFSError as error:
-                if str(error) != self._said:  # the same for minutes, where another folder has our name
+                is_new = str(error) != self._said  # the same for minutes, where another folder has our name
+                if is_new and not isinstance(error, NotReady):
                     self._said = str(error)
                     _log.warn("a report to metadata failed: {error}", error=error)
                 await self._pause(self._status.interval)
@@ -273,7 +276,9 @@ class Reporter:
                     await self._pause(self._status.interval)
 
     async def _pause(self, seconds: float) -> None:
-        """Wait, or less when kicked."""
+        """Wait, or less when kicked.  Until the first leader has answered, no upload can use this server."""
+        if not self._status.term:
+            seconds = while_starting(seconds, self._clock.seconds() - self._began)
         if not self._kicked and not self._stopped:
             self._sleep = Deferred()
             timer = self._clock.callLater(seconds, self.kick)

@@ -39,7 +39,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.messages import GetLineage, GetMembers, GetStatus, Members, Status
-from dfs.runtime.backoff import full_jitter
+from dfs.runtime.backoff import full_jitter, while_starting
 from dfs.runtime.interfaces import Runtime
 
 FIRST_DELAY = 0.05
@@ -239,6 +239,7 @@ class LeaderCaller:
         self._running: dict[Deferred[object], None] = {}  # a dict for its order: a set's differs from run to run
         self._waiting: dict[Attempts, float] = {}  # when the calls that run began
         self._stopped = False
+        self._unled_since: float | None = runtime.reactor.seconds()  # None once a leader has answered
         self._fan_out: IDelayedCall | None = None
         self.is_far: bool | None = None
         """Whether round trips to the cluster are long; None before the first connection."""
@@ -369,6 +370,8 @@ class LeaderCaller:
                         self._answered(request, answer, connection, address)
                     return answer
             delay = 0.0 if at_once else full_jitter(self._runtime.random, FIRST_DELAY, MAX_DELAY)(next(pauses))
+            if self._unled_since is not None:
+                delay = while_starting(delay, seconds() - self._unled_since)
             if seconds() + delay >= deadline:
                 raise attempts.give_up(patience)
             if delay:
@@ -393,6 +396,7 @@ class LeaderCaller:
         if isinstance(request, GetStatus) or (isinstance(request, GetMembers | GetLineage) and not request.of_leader):
             return
         self._route.follow(address)
+        self._unled_since = None
         if self._learning is None and self._runtime.reactor.seconds() - self._learnt_at >= LEARN_INTERVAL:
             self._learnt_at = self._runtime.reactor.seconds()
             learning = connection.call(GetMembers(True), CONNECT_TIMEOUT).addCallbacks(self._learnt, _not_learnt)

@@ -13,7 +13,7 @@ from dfs.protocol.connecting.dial import connect, no_time
 from dfs.protocol.errors import DFSError, Disconnected, Forbidden, VersionMismatch, WrongCluster
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.values import Purpose
-from dfs.runtime.backoff import Backoff, full_jitter
+from dfs.runtime.backoff import Backoff, full_jitter, while_starting
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -69,7 +69,7 @@ class Link(Service):
         self._refused = refused
         self._cluster_time = cluster_time
         self._lost_at: float | None = None
-        self._told = False
+        self._told = self._was_reached = False
         self._backoff = Backoff(full_jitter(runtime.random, FIRST_DELAY, MAX_DELAY))
         self._waiting: list[Deferred[IConnection]] = []
         self._loop: Deferred[None] | None = None
@@ -138,7 +138,7 @@ class Link(Service):
     def _reached(self) -> None:
         if self._told:
             _log.info("{address} is reachable again", address=self.address)
-        self._lost_at, self._told = None, False
+        self._lost_at, self._told, self._was_reached = None, False, True
 
     def _failed(self, error: DFSError) -> float:
         """Tell of a failed try or a lost connection; return how long to wait."""
@@ -157,7 +157,8 @@ class Link(Service):
             return REFUSED_DELAY * (0.5 + self._runtime.random.random() / 2)
         self.last_error = error
         self._disconnected(error)
-        return self._backoff.next_delay()
+        delay = self._backoff.next_delay()
+        return delay if self._was_reached else while_starting(delay, now - self._lost_at)
 
     async def _wait(self, delay: float) -> None:
         pause: Deferred[None] = Deferred()

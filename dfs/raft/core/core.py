@@ -105,6 +105,10 @@ class RaftCore:
 
     # Inputs: time and health
 
+    def started(self) -> None:
+        """The member begins to tick and to listen."""
+        self._guard(election.started, self._enter())
+
     def tick(self) -> None:
         """Advance time by one tick."""
         s = self._enter()

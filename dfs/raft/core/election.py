@@ -17,6 +17,17 @@ DRAIN_TICKS = 2
 RANK_TICKS = 2
 """Between the pre-campaigns of the followers of a leader that is seen to be gone, so that votes do not split."""
 
+EARLY_CAMPAIGNS = 3
+"""So often a member that has just started asks again soon, because the others may not have been listening yet."""
+
+
+def started(s: State) -> None:
+    """The member has just started, perhaps with all the others.  So it pre-campaigns without waiting for an election
+    time-out, in the order of the voters.  If there is a leader, those who hear it ignore that."""
+    if s.is_voter:
+        s.early_campaigns = EARLY_CAMPAIGNS
+        s.timeout = min(s.timeout, 1 + RANK_TICKS * s.configuration.voters.index(s.me))
+
 
 def tick_unled(s: State) -> None:
     """One tick of a member that does not lead."""
@@ -35,6 +46,9 @@ def campaign(s: State) -> None:
     s.role, s.leader = Role.PRE_CANDIDATE, None
     s.lose_forwarded()
     s.draw_timeout()
+    if s.early_campaigns:
+        s.early_campaigns -= 1
+        s.timeout = min(s.timeout, RANK_TICKS * len(s.configuration.voters))
     s.trace(f"pre-campaigns for term {s.term + 1} with {s.log.last_index}/{s.log.last_term}")
     s.votes = {s.me: True}
     _ask(s, VoteRequest(s.term + 1, s.log.last_index, s.log.last_term, pre=True))
@@ -45,6 +59,7 @@ def elect(s: State, transfer: bool = False) -> None:
     """Begin a real election in the next term: a majority would vote for this member, or the leader has asked it to
     take over.  Its own vote counts once it is durable."""
     s.term += 1
+    s.early_campaigns = 0
     s.leader = None
     s.lose_forwarded()
     s.vote, s.role, s.votes = s.me, Role.CANDIDATE, {}

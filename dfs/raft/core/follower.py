@@ -16,7 +16,7 @@ def hear_leader(s: State, sender: str) -> bool:
     if s.role is not Role.FOLLOWER or s.leader != sender:
         s.follow(s.term, sender)
     s.elapsed = 0
-    s.heard_ticks = 0
+    s.heard_ticks = s.early_campaigns = 0
     return True
 
 

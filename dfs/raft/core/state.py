@@ -75,6 +75,7 @@ class State:
     :ivar awaited: the last entry that a read waits for, or that was committed at the latest heartbeat.
     :ivar elapsed: ticks of the election timer, which fires at ``timeout``.
     :ivar heard_ticks: since the leader was heard, for vote stickiness; not reset by elections.
+    :ivar early_campaigns: how many more pre-campaigns follow each other quickly, after a start (election.started).
     :ivar lag_ticks: how long a leader's slow disk has lagged behind the others, less the time in which it kept up.
     :ivar why_resigned: the reason for which its last leadership ended.
     :ivar round: the number of heartbeat rounds begun in this term.
@@ -125,6 +126,7 @@ class State:
         self.elapsed = 0
         self.timeout = 0
         self.heard_ticks = config.election_ticks
+        self.early_campaigns = 0
         self.heartbeat_elapsed = 0
         self.disk_slow = False
         self.lag_ticks = 0
@@ -188,6 +190,7 @@ class State:
             self.told_removed, self.needs_snapshot, self.installing_configuration, self.reset_configuration,
             self.last_forward, tuple(self.forward_waiting), self.forward_out, self.forward_elapsed,
             self.transferee, self.transfer_elapsed, self.commit_before, self.commit_then, self.is_appending,
+            self.early_campaigns,
             max(self.awaited, self.handed_apply), self.lag_ticks,
         )  # fmt: skip
 

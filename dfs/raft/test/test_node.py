@@ -54,6 +54,31 @@ class LifeTests(SynchronousTestCase):
         self.assertEqual(set(ended), {False, True}, "some cuts come in the middle of the stop, some after it")
         self.assertEqual([str(complaint.exc_value) for complaint in complaints], [])
 
+    def test_restart_of_all(self) -> None:
+        """Members that start together have a leader before an election time-out has passed."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        cluster.settle()
+        for name in "abc":
+            cluster.kill(name)
+        began = cluster.world.clock.now
+        for name in "abc":
+            cluster.start(name, wait=False)
+        cluster.leader()
+        self.assertLess(cluster.world.clock.now - began, cluster.config("a").election_timeout)
+
+    def test_restart_of_a_follower(self) -> None:
+        """The early pre-vote of a member that starts leaves the leader and its term alone."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        core = running_of(leader := cluster.leader()).core
+        term = core.term
+        for name in [name for name, member in cluster.members.items() if member is not leader]:
+            cluster.kill(name)
+            cluster.start(name)
+            cluster.world.run(2.0)
+        self.assertEqual((core.role, core.term), ("leader", term))
+
     def test_propose(self) -> None:
         """A proposal is answered by the state machine and applied on every member."""
         cluster = Cluster()

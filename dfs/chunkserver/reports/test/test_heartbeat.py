@@ -13,7 +13,7 @@ from dfs.chunkserver.reports import heartbeat
 from dfs.chunkserver.test.world import CLUSTER, DATA, KEY, NOW_MS, PORT, Cluster, FakeMeta
 from dfs.protocol import messages as m
 from dfs.protocol.connecting.listen import ServerFactory
-from dfs.protocol.errors import Forbidden
+from dfs.protocol.errors import Forbidden, NotReady
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import FileId, Generation, Role
@@ -56,6 +56,32 @@ class InventoryTests(SynchronousTestCase):
         self.assertEqual(sum(len(page.replicas) for page in taken), 5000)
         self.assertGreaterEqual(len(taken), 20)
         self.assertLess(max(later - earlier for earlier, later in pairwise(beats)), 5.0)
+
+
+class StartTests(SynchronousTestCase):
+    def test_first_leader_hears_soon(self) -> None:
+        """A server that starts before the leader is ready registers soon after it is, and warns of nothing."""
+        cluster, told = Cluster(0), []
+        self.patch(heartbeat._log, "warn", lambda text, error: told.append(error))
+        cluster.meta.refusal = NotReady("the new leader is getting ready")
+        cluster.world.host("chunk-1")
+        cluster.start(1)
+        cluster.world.run(0.5)
+        cluster.meta.refusal = None
+        cluster.world.run(0.15)
+        self.assertEqual((len(beats_of(cluster.meta)), told), (1, []))
+
+    def test_without_a_leader(self) -> None:
+        """If no leader comes, it soon reports at the usual interval."""
+        cluster = Cluster(0)
+        cluster.meta.leads = False
+        cluster.world.host("chunk-1")
+        cluster.start(1)
+        cluster.world.run(5.0)
+        early = len(beats_of(cluster.meta))
+        cluster.world.run(10.0)
+        self.assertLess(early, 30)
+        self.assertLessEqual(len(beats_of(cluster.meta)) - early, 10)
 
 
 class PositionTests(SynchronousTestCase):

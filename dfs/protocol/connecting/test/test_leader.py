@@ -74,6 +74,18 @@ class CallerCase(SynchronousTestCase):
         return [sum(event[0] == "request" for event in service.events) for service in self.services]
 
 
+class StartTests(CallerCase):
+    def test_first_leader_is_found_soon(self) -> None:
+        """A caller that no leader has answered yet asks often, because the members may be starting with it."""
+        self.lead(None)
+        answer = self.caller.call(ASK)
+        self.world.run(0.5)
+        self.assertGreaterEqual(sum(self.asked()), 8)
+        self.lead(1)
+        self.world.run(0.15)
+        self.assertEqual(self.successResultOf(answer), Lease(1))
+
+
 class FindingTests(CallerCase):
     def test_redirect(self) -> None:
         """The hint of a follower is followed at once, and remembered."""

@@ -32,6 +32,15 @@ class ElectionTests(SynchronousTestCase):
         self.assertEqual((min(drawn), max(drawn)), (10, 20))
         self.assertEqual(len(set(drawn)), 11)
 
+    def test_early_campaigns(self) -> None:
+        """A member that starts asks at once and three more times soon, and then once in a time-out.  Its term stays."""
+        core, asked = self._core(), []
+        core.started()
+        for tick in range(1, 35):
+            core.tick()
+            asked += [tick] * (core.state.elapsed == 0)
+        self.assertEqual((asked, core.term), ([1, 7, 13, 19, 34], 0))
+
     def test_messages_of_an_unknown_member_are_no_votes(self) -> None:
         """R06, R53: grants from outside the configuration do not count; its requests are answered."""
         core = self._core()
