@@ -32,6 +32,7 @@ Only one open file at a time may change a file's length.
 from __future__ import annotations
 
 import hmac
+import io
 import mmap
 import threading
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -59,7 +60,7 @@ Piece = bytes | memoryview | bytearray
 
 
 class _Scratch(threading.local):
-    """Each thread's buffer for results.  New memory for each result would cost more than the cipher, in page faults."""
+    """Each thread's buffer for ciphertext.  New memory for each write would cost more than the cipher, in page faults."""
 
     def __init__(self) -> None:
         self.buffer = memoryview(mmap.mmap(-1, BATCH + UNIT + BLOCK, mmap.MAP_PRIVATE))  # untouched pages cost nothing
@@ -97,22 +98,40 @@ def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
         yield start, b"".join(parts)
 
 
-def _transform(key: algorithms.AES, pieces: Iterable[Piece], offset: int, encrypt: bool) -> Iterator[memoryview]:
-    """Encrypt or decrypt whole blocks.  The result comes in batches, and each is overwritten by the next.
+def _cipher(key: algorithms.AES, offset: int) -> Cipher[modes.XTS]:
+    """For the unit that has this offset.  The library always begins at the start of a unit, so a range that begins
+    later needs zeros in front, whose result is dropped."""
+    return Cipher(key, modes.XTS((offset // UNIT).to_bytes(16, "little")))
 
-    The library always begins at the start of a unit, so a range that begins later gets zeros in front, whose result is
-    dropped."""
+
+def _encrypted(key: algorithms.AES, pieces: Iterable[Piece], offset: int) -> Iterator[memoryview]:
+    """Encrypt whole blocks.  The result comes in batches, and each is overwritten by the next."""
     buffer, first, used = _scratch.buffer, offset % UNIT, 0
     for start, content in _units(pieces, offset):
-        number, skip = divmod(start, UNIT)
-        cipher = Cipher(key, modes.XTS(number.to_bytes(16, "little")))
-        context = cipher.encryptor() if encrypt else cipher.decryptor()
+        context, skip = _cipher(key, start).encryptor(), start % UNIT
         used += context.update_into(b"".join((ZEROS[:skip], content)) if skip else content, buffer[used:])
         if used >= BATCH:
             yield buffer[first:used]
             first = used = 0
     if used:
         yield buffer[first:used]
+
+
+def _decrypted(key: algorithms.AES, blocks: memoryview, offset: int, length: int) -> bytes:
+    """The ``length`` bytes at ``offset``, from the whole blocks that hold them.
+
+    The cipher writes straight into the result: a BytesIO hands out its own buffer as bytes, without a copy."""
+    result, used = io.BytesIO(bytes(length + 2 * BLOCK)), 0  # the library wants a block to spare
+    with result.getbuffer() as buffer:
+        for start, content in _units([blocks], offset - offset % BLOCK):
+            context = _cipher(key, start).decryptor()
+            if used or offset % UNIT == 0:
+                used += context.update_into(content, buffer[used:])
+            else:
+                first = memoryview(context.update(b"".join((ZEROS[: start % UNIT], content))))[offset % UNIT :]
+                buffer[: (used := len(first))] = first
+    result.truncate(length)
+    return result.getvalue()
 
 
 @implementer(IDiskFile)
@@ -171,8 +190,7 @@ class EncryptedFile:
             return b""
         if key is None:
             return bytes(end - skip)
-        blocks = memoryview(stored)[: end + -end % BLOCK]
-        return b"".join(map(bytes, _transform(key, [blocks], offset - skip, encrypt=False)))[skip:end]
+        return _decrypted(key, memoryview(stored)[: end + -end % BLOCK], offset, end - skip)
 
     def pwrite(self, pieces: Sequence[Piece], offset: int) -> int:
         length = sum(memoryview(piece).nbytes for piece in pieces)
@@ -199,7 +217,7 @@ class EncryptedFile:
             if at > START:
                 self._file.pwrite(first, 0)
                 first = []
-        for batch in _transform(key, plain, at - START, encrypt=True):
+        for batch in _encrypted(key, plain, at - START):
             is_new_end = at + len(batch) >= START + end > START + size
             filler = [bytes(BLOCK - -end % BLOCK)] if is_new_end else []
             self._file.pwrite([*first, batch, *filler], 0 if first else at)
