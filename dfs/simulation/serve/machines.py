@@ -107,6 +107,7 @@ class ServedMachine:
             await join(state, invitation, runtime)
         elif not is_there and peers:
             await peers.enter()
+            is_new = True  # as in the command
         elif not is_there and is_new:
             state.found()
         elif not is_there:

@@ -159,9 +159,9 @@ class LostTablesTests(ServeCase):
         files = self.backed_up(1).drives[ONE].files
         self.damage()
         self.wait(2.0)
-        for _ in range(30):  # it also takes the ballast that the member gives back
+        for _ in range(1500):  # it also takes the ballast that the member gives back
             files.fill(0)
-            self.wait(0.5)
+            self.wait(0.01)
         self.assertEqual(self.told("the service goes on by itself"), 1)
         files.fill(files.capacity)
         self.wait()
