@@ -60,7 +60,7 @@ Piece = bytes | memoryview | bytearray
 
 
 class _Scratch(threading.local):
-    """Each thread's buffer for ciphertext.  New memory for each write would cost more than the cipher, in page faults."""
+    """Each thread's buffer for ciphertext.  The page faults of new memory would cost more than the cipher."""
 
     def __init__(self) -> None:
         self.buffer = memoryview(mmap.mmap(-1, BATCH + UNIT + BLOCK, mmap.MAP_PRIVATE))  # untouched pages cost nothing
