@@ -83,12 +83,10 @@ def prepare_for_sharing() -> None:
     from dfs.kv.engines import large_engine
 
     gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
-    gc.disable()  # it would look at the same objects again and again
     for name in SHARED_MODULES:
         if name in PLUGINS.values():
             linecache.clearcache()  # attrs keeps the source of its generated methods there
             gc.collect()
-            gc.freeze()  # the next collection looks only at what is new
         import_module(name)
     large_engine()  # imports it
     nothing = bytes(32)  # OpenSSL builds its tables at their first use; this draws no random numbers
@@ -96,7 +94,6 @@ def prepare_for_sharing() -> None:
     AESGCM(hmac.digest(key.exchange(key.public_key()), nothing, "sha256")).encrypt(nothing[:12], nothing, None)
     gc.collect()
     gc.freeze()  # a collection would write to every shared page
-    gc.enable()
 
 
 @define
