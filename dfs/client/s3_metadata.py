@@ -82,7 +82,8 @@ def _described(describing: tuple[tuple[str, str], ...]) -> Properties:
     kept["Content-Encoding"] = ",".join(each for each in codings if each.strip() != "aws-chunked").strip()
     own |= {S3 + name.lower(): _text(value) for name, value in kept.items() if value}
     properties = Properties(content_type=_text(headers.get("content-type", ""))).changed(own)
-    return with_tags(properties, parse_qsl(headers.get("x-amz-tagging", ""), keep_blank_values=True))
+    tags = headers.get("x-amz-tagging")
+    return with_tags(properties, parse_qsl(tags, keep_blank_values=True)) if tags else checked(properties)
 
 
 def to_headers(info: FileInfo) -> dict[str, str]:

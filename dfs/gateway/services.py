@@ -88,7 +88,8 @@ class Services:
 
     async def client(self) -> Client:
         """The gateway's own client.  It connects at its first use, so the gateway starts while the cluster is away."""
-        await self._follow_key_file()
+        if self.config.key_file and self.runtime.reactor.seconds() >= self._next_check:
+            await self._follow_key_file()
         if self._client is None:
             options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)
             options = evolve(options, short_circuit=not self.config.is_read_only)
@@ -114,12 +115,11 @@ class Services:
     async def _follow_key_file(self) -> None:
         """`dfs key rotate` writes a new key there, and ends the login that followed from the old one."""
         now = self.runtime.reactor.seconds()
-        if self.config.key_file and now >= self._next_check:
-            try:
-                self.login = await self.runtime.threads.run(key_login, self.config.key_file)
-            except (DFSError, DiskError) as error:
-                _log.warn("the former key stays in use: {error}", error=error)
-            self._next_check = now + KEY_CHECK
+        try:
+            self.login = await self.runtime.threads.run(key_login, self.config.key_file)
+        except (DFSError, DiskError) as error:
+            _log.warn("the former key stays in use: {error}", error=error)
+        self._next_check = now + KEY_CHECK
 
     async def close(self) -> None:
         if self._client is not None:
