@@ -15,11 +15,10 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from bench.lab.cluster import LONGEST, wait_until
 from bench.lab.disks import LoopDisk, run
 from bench.lab.network import NotPermitted
-from dfs.chunkserver.files.segment_format import MAX_PACKED
 from dfs.test.harness import Cluster
 
 FILES = 20
-LENGTH = MAX_PACKED + 1  # so that each replica is a file of its own, which the tests count
+LENGTH = 1 << 20
 
 
 class DiskCase(SynchronousTestCase):
@@ -33,6 +32,7 @@ class DiskCase(SynchronousTestCase):
         atexit.register(self.cleanup.close)  # trial runs no cleanups when it is interrupted
         self.cluster = self.cleanup.enter_context(Cluster())
         self.cluster.command_timeout = LONGEST
+        self.cluster.environment["DFS_SEGMENTS"] = "off"  # so each replica is a file of its own, which the tests count
         self.folder, self.must = Path(self.cluster.folder), self.cluster.dfs
         try:
             self.disk = LoopDisk(self.folder, "disk", self.cleanup)

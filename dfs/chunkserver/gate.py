@@ -13,8 +13,7 @@ from dfs.chunkserver.clock import ClusterClock
 from dfs.protocol.errors import Busy, Forbidden
 from dfs.protocol.interfaces import IConnection, PeerInfo
 from dfs.protocol.messages.keys import Claim, Protection
-from dfs.protocol.security.keys import KeyRing, Receipt, Spread, same_mac
-from dfs.protocol.short_circuit import Question, proof_of
+from dfs.protocol.security.keys import KeyRing, Receipt, Spread
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
 
@@ -65,16 +64,6 @@ class Gate:
     def check_read(self, peer: PeerInfo, file_id: FileId, grant: ReadGrant | None) -> None:
         if not peer.trusted:
             self._check_read(peer.claim, file_id, grant)
-
-    def check_local_read(self, question: Question, uid: int) -> None:
-        """Authorise a short-circuit read that the local user ``uid`` sent over the UNIX socket."""
-        proof = question.proof
-        if proof is None:
-            self._check_read(None, question.ref.file_id, None)
-            return
-        if not same_mac(proof.mac, proof_of(self.secret_of(proof.ticket), self._node, uid, question.ref)):
-            raise Forbidden("the client did not prove that the ticket is its own")
-        self._check_read(proof.ticket, question.ref.file_id, proof.grant)
 
     def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
         """A put that a chunk server forwards was checked by its primary, which alone knows the session."""

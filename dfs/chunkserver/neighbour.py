@@ -1,7 +1,7 @@
 """What this server does for the metadata leader in its own process (doc/adr/neighbours.md).
 
-The bytes of a put are copied out of the writer's memory before their checksums are compared.  So the writer may use its
-memory again at any time: a put that comes late, or hangs in the disk, never stores other bytes than were checked.
+The disk is written straight from the writer's memory, after the checksums were compared there.  The writer changes that
+memory again only once it has heard that all is stored.
 """
 
 from __future__ import annotations
@@ -9,75 +9,43 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from attrs import evolve
-from twisted.internet.defer import Deferred, maybeDeferred
+from attrs import define, field
+from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from dfs.chunkserver.files.segment_format import BODY
-from dfs.chunkserver.files.segment_writer import name_of
+from dfs.chunkserver.files.segment_format import BODY, SMALL
+from dfs.chunkserver.files.segment_writer import SmallPut, name_of
 from dfs.chunkserver.service import ChunkService
-from dfs.chunkserver.transfer.put import PutServices
-from dfs.chunkserver.transfer.put_batch import BatchPayload, NewReplica, refusal_of
-from dfs.chunkserver.transfer.put_shard import ShardBatchPayload
-from dfs.chunkserver.transfer.targets import Quorum
+from dfs.chunkserver.transfer.put import PATIENCE, PutServices
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IMachine
-from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.interfaces import Block, IIncomingStream, INeighbour
+from dfs.protocol.errors import BadRequest, Busy, DFSError
+from dfs.protocol.interfaces import INeighbour, SharedReplica
 from dfs.protocol.limits import MAX_PATH
-from dfs.protocol.messages import (
-    ChunkOutcome,
-    ChunksWritten,
-    DurableReplica,
-    HeldReplica,
-    PutChunks,
-    PutShards,
-    ReplicaPlace,
-    SealedKey,
-)
+from dfs.protocol.messages import ReplicaPlace, SealedKey
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import ChunkRef
 
 BELOW_ROOT = 128  # bytes that the path of a replica has at most beyond that of its data folder
 
 
-class CopyBatchPayload(BatchPayload):
-    """
-    A batch from shared memory, of which this server stores one copy of each file.  As over sockets, the first target
-    compares the SHA-256 and keeps the bytes cached.
-    """
+@define(eq=False)
+class SharedPut:
+    """A put from shared memory, for :meth:`ChunkService.follow`.  It finishes only when its disk has answered."""
 
-    def __init__(self, services: PutServices, request: PutChunks) -> None:
-        self._copies = request
-        alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1)
-        super().__init__(services, alone, is_hashed=request.position > 0)
+    replicas: Sequence[SharedReplica]
+    began: float
+    finished: Deferred[None] = field(factory=Deferred)
+    is_clients = True
+    hangs = False
 
-    def _describe(self, request: PutChunks) -> list[NewReplica]:
-        return super()._describe(self._copies)
+    @property
+    def received(self) -> int:
+        return sum([each.length for each in self.replicas])
 
-    async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunksWritten:
-        return ChunksWritten(tuple(map(self._outcome, own)), ())
-
-    def _outcome(self, held: HeldReplica | DFSError) -> ChunkOutcome:
-        if isinstance(held, DFSError):
-            return ChunkOutcome((), False, refusal_of(held))
-        return ChunkOutcome((DurableReplica(self.request.targets[0].node, held.number),), False, None)
-
-
-@implementer(IIncomingStream)
-class EndedStream:
-    """The stream of a put whose bytes are all there from the start."""
-
-    missing = 0
-
-    def pause(self) -> None:
-        """Do nothing: the stream has ended."""
-
-    def resume(self) -> None:
-        """Do nothing: the stream has ended."""
-
-    def refuse(self, error: DFSError) -> None:
-        """The put's answer has the error."""
+    def writes(self, file_id: int, index: int) -> bool:
+        return (file_id, chunk_of(index)) in [(each.ref.file_id, chunk_of(each.ref.index)) for each in self.replicas]
 
 
 @implementer(INeighbour)
@@ -94,6 +62,7 @@ class Neighbour:
     ) -> None:  # fmt: skip
         self._services, self._service, self._traffic = services, service, traffic
         self._store, self._machine, self._key = services.store, machine, key
+        self._running: list[SharedPut] = []
         root = self._store.disk.layout.root
         self._tells_paths = root.isprintable() and len(root.encode()) <= MAX_PATH - BELOW_ROOT
 
@@ -107,27 +76,42 @@ class Neighbour:
         segment = store.disk.layout.segment(name_of(place.segment))
         return ReplicaPlace(self._services.node, segment, place.offset + BODY, self._key)
 
-    def put_shared(self, request: PutChunks, memory: str, offset: int) -> Deferred[ChunksWritten]:
+    def store(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> Deferred[list[int]]:
         """The work begins in this server's own turn of the reactor, so a server that has ended does none."""
         answer: Deferred[Any] = Deferred()
         self._services.runtime.reactor.callLater(
-            0, lambda: maybeDeferred(self._put, request, memory, offset).chainDeferred(answer)
+            0, lambda: Deferred.fromCoroutine(self._store_all(memory, replicas, is_batch)).chainDeferred(answer)
         )
         return answer
 
-    def _put(self, request: PutChunks, memory: str, offset: int) -> Deferred[object]:
-        self._service.check_room(request)
-        length = sum([chunk.length for chunk in request.chunks])
+    async def _store_all(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> list[int]:
+        store, running = self._store, SharedPut(replicas, self._services.runtime.reactor.seconds())
+        self._service.check_room()
+        if self._running and running.began > self._running[0].began + PATIENCE:  # each more would keep a thread
+            raise Busy(f"the disk of {self._services.node} does not answer")
         try:
-            content = self._machine.read_memory(memory, length, offset)
+            view = self._machine.map_memory(memory)
         except DiskError as error:
             raise BadRequest(f"the writer's memory cannot be read: {error.reason}") from error
-        payload: BatchPayload
-        if isinstance(request, PutShards):
-            payload = ShardBatchPayload(self._services, request, lambda receipt: b"", is_local=True)
-        else:
-            payload = CopyBatchPayload(self._services, request)
-        put = self._service.begin(payload, EndedStream())
-        put.block_received(Block(0, length, (), (memoryview(content),)))  # the request has the checksums of a batch
-        put.end_received(length, b"")
-        return put.answer
+        puts = [self._put_of(view, each) for each in replicas]
+        self._running.append(running)
+        self._service.follow(running)
+        try:
+            stored = await store.put_small(puts) if is_batch else [await store.put_file(each) for each in puts]
+            numbers = []
+            for held in await store.without_garbage(stored):
+                if isinstance(held, DFSError):
+                    raise held
+                numbers.append(held.number)
+            return numbers
+        finally:
+            self._running.remove(running)
+            running.finished.callback(None)
+
+    def _put_of(self, view: memoryview, replica: SharedReplica) -> SmallPut:
+        """The writer has hashed these very bytes after their CRCs, so the CRCs prove the hash too."""
+        piece, length = replica.piece, replica.length
+        if len(content := view[piece.offset : piece.offset + length]) < length:
+            raise BadRequest("the writer's memory is too short")
+        hashes = length <= SMALL or self._services.all_hash
+        return SmallPut(replica.ref, content, piece.crcs, piece.sha256, replica.description, hashes, replica.is_spare)

@@ -40,7 +40,6 @@ from dfs.chunkserver.store import saved
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.founding import Founding, read_founding
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.transfer import short_circuit
 from dfs.chunkserver.transfer.get import Gets
 from dfs.chunkserver.transfer.put import PutServices
 from dfs.chunkserver.upkeep.compaction import Compactor
@@ -104,7 +103,6 @@ class ChunkServer(Service):
         self.store: ChunkStore | None = None
         self.service: ChunkService | None = None
         self.port: IListeningPort | None = None
-        self._file_server: short_circuit.FileServer | None = None
         self._neighbour: Neighbour | None = None
         self._folder: OpenFolder | None = None
         self._factory: ServerFactory | None = None
@@ -276,13 +274,10 @@ class ChunkServer(Service):
         self._factory.secret_of = lambda ticket, _: gate.secret_of(ticket)
         self.rings.changed = self._factory.close_retired
         await self._listen(self._factory)
-        if config.short_circuit:
-            self._file_server = short_circuit.listen(
-                runtime.reactor, self.cluster, config.node, store, gets.traffic, gate.check_local_read
-            )
         if config.short_circuit and (machine := IMachine(self.disk, None)) is not None:
             neighbour = Neighbour(services, service, gets.traffic, machine, encryption.sealed_key(folder))
             self._neighbour = runtime.chunk_servers[self.cluster, config.node] = neighbour
+            service.locate = neighbour.locate
         self._reporters = Reporters(status, identity, config.meta, self._leader, self._refused)
 
     async def _listen(self, factory: ServerFactory) -> None:
@@ -360,8 +355,6 @@ class ChunkServer(Service):
             self._probing[0].stop()
         if self._neighbour is not None:  # no successor can have taken its place, because the folder is still locked
             self.runtime.chunk_servers.pop((self.cluster, self.config.node), None)
-        if self._file_server is not None:
-            self._file_server.connectionLost()
         if self.port is not None:
             await self._closed(self.port)
         if self.store is not None:

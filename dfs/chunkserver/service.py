@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
-from typing import Any
+from collections.abc import Callable, Coroutine
+from typing import Any, Protocol
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, fail, succeed
@@ -22,15 +22,18 @@ from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IO
 from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import (
     AdoptCluster,
+    Done,
     GetChunk,
     GetChunkMetrics,
     GetChunks,
     ListReplicas,
+    LocateChunk,
     PutChunk,
     PutChunks,
     PutLabelled,
     PutShard,
     PutShards,
+    ReplicaPlace,
 )
 from dfs.protocol.redundancy import piece_length, position_of
 from dfs.protocol.security.keys import Spread
@@ -41,14 +44,32 @@ MOST_PUTS = 64
 """Chunks coming in at once; see :mod:`dfs.chunkserver.transfer.put` for the memory of one."""
 
 
+class RunningPut(Protocol):
+    """See :class:`dfs.chunkserver.transfer.put.Put`."""
+
+    finished: Deferred[None]
+
+    @property
+    def received(self) -> int: ...
+
+    @property
+    def is_clients(self) -> bool: ...
+
+    @property
+    def hangs(self) -> bool: ...
+
+    def writes(self, file_id: int, index: int) -> bool: ...
+
+
 @implementer(IService)
 class ChunkService:
     """Answers the requests on a chunk server's port."""
 
     def __init__(self, services: PutServices, gate: Gate, gets: Gets) -> None:
         self._services, self._gate, self._gets = services, gate, gets
-        self._puts: set[Put] = set()
-        self._hanging: list[Put] = []
+        self._puts: set[RunningPut] = set()
+        self._hanging: list[RunningPut] = []
+        self.locate: Callable[[ChunkRef], ReplicaPlace | None] = lambda ref: None
         self.rebuilding: RebuildRequests | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._draining = False
@@ -79,7 +100,7 @@ class ChunkService:
             put.finished.addCallback(ended.callback)  # type: ignore[unused-awaitable]
             await ended
 
-    def _put_finished(self, put: Put) -> None:
+    def _put_finished(self, put: RunningPut) -> None:
         self._puts.discard(put)
         self._gets.traffic.count_put(put.received, put.is_clients)
         if put.hangs:
@@ -101,8 +122,12 @@ class ChunkService:
         self._gate.clients.pop(connection, None)
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        """Answer GetChunkMetrics, and what a rebuild asks."""
+        """Answer LocateChunk, GetChunkMetrics, and what a rebuild asks."""
         self._gate.check_connection(connection)
+        if isinstance(request, LocateChunk):
+            self._gate.check_read(connection.peer, request.file_id, request.grant)
+            ref = ChunkRef(request.file_id, request.index, request.generation)
+            return succeed((self.locate(ref) if connection.is_local else None) or Done())
         if isinstance(request, GetChunkMetrics):
             metrics = self.counters.metrics(self._gets.traffic.received, self._gets.traffic.sent)
             return succeed(evolve(metrics, in_flight=self.streams))
@@ -118,7 +143,7 @@ class ChunkService:
         self._gate.check_connection(connection)
         payload: Payload
         if isinstance(request, PutChunks):
-            self.check_room(request)
+            self._check_target(request)
             check_batch(request, connection.peer, self._gate)
             if isinstance(request, PutShards):
                 payload = ShardBatchPayload(self._services, request, self._gate.sign_receipt, connection.is_local)
@@ -132,29 +157,31 @@ class ChunkService:
             self._check_put(request)
             self._check_grant(connection, request)
             payload = ChunkPayload(self._services, request, _is_chunk_server(connection))
-        put = self.begin(payload, stream)
+        self.follow(put := Put(self._services, payload, stream))
         return put, put.answer
 
-    def begin(self, payload: Payload, stream: IIncomingStream) -> Put:
-        """A put whose request was checked."""
-        put = Put(self._services, payload, stream)
+    def follow(self, put: RunningPut) -> None:
+        """Count a put until it has finished."""
         self._puts.add(put)
         put.finished.addCallback(lambda _: self._put_finished(put))  # type: ignore[unused-awaitable]
-        return put
 
     def _check_put(self, request: PutChunk) -> None:
-        self.check_room(request)
+        self._check_target(request)
         if not 0 < request.limit <= MAX_CHUNK_SIZE or (request.length is not None and request.length > request.limit):
             raise BadRequest(f"a chunk may have at most {MAX_CHUNK_SIZE} bytes, and must not exceed its own limit")
 
-    def check_room(self, request: PutChunk | PutChunks) -> None:
+    def _check_target(self, request: PutChunk | PutChunks) -> None:
         """Raises DFSError unless this server is the put's target, and can take it now."""
+        check_tree(request.targets, request.position, request.quorum)
+        if request.targets[request.position].name != self._services.node:
+            raise WrongCluster(f"this is {self._services.node}, not {request.targets[request.position].name}")
+        self.check_room()
+
+    def check_room(self) -> None:
+        """Raises DFSError unless this server can take another put now."""
         node = self._services.node
         if self._draining:
             raise Unavailable(f"{node} is stopping", nodes=(node,))
-        check_tree(request.targets, request.position, request.quorum)
-        if request.targets[request.position].name != node:
-            raise WrongCluster(f"this is {node}, not {request.targets[request.position].name}")
         self._hanging = [put for put in self._hanging if put.hangs]
         if self._hanging:  # each more would keep a thread, a file and its buffers, without a bound
             raise Busy(f"the disk of {node} does not answer", nodes=(node,))

@@ -28,17 +28,16 @@ from dfs.client.admin.providers import Providers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.admin.users import Users
 from dfs.client.concurrency import ByteSemaphore, at_most
-from dfs.client.context import Context
+from dfs.client.context import UPLOAD_MEMORY, Context
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.as_user import as_user
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.local_files import LocalFiles
 from dfs.client.context.login import LoginSearch, with_login
 from dfs.client.context.session import Session
-from dfs.client.context.shared_memory import SharedMemories
+from dfs.client.context.shared_memory import SharedMemory
 from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
-from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, matching, one_level
 from dfs.client.history import History, view_of
@@ -56,7 +55,7 @@ from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, check_source, upload_any
 from dfs.client.versions import Versions
 from dfs.client.watch import FileEvent, batches
-from dfs.disk.interfaces import IDisk, IFilePassing, IMachine
+from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
@@ -108,7 +107,7 @@ class ClientOptions:
     :ivar short_circuit: use the files of chunk servers on this machine, and shared memory, instead of sockets.
     :ivar login: a login, its text, or the path of a file that holds it.  The default is DFS_LOGIN or the saved login.
     :ivar upload_memory: a ``ByteSemaphore`` of :mod:`dfs.client.concurrency` for the chunks in flight of all uploads.
-        By default the clients of a reactor share one of 96 MiB.
+        By default the clients of a reactor share one of 128 MiB.
     """
 
     patience: float = 30.0
@@ -668,11 +667,8 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
     is_real = isinstance(disk, RealDisk)  # a simulated machine has none of this one's logins
     login = logins.given(options.login) if is_real or options.login else None
     caller = LeaderCaller(runtime, with_login(identity, login), tuple(addresses))
-    short_circuit: ShortCircuit | None = None
-    if options.short_circuit and IFilePassing.providedBy(disk):
-        files: Any = disk
-        short_circuit = ShortCircuit(runtime, files, options.hedge_after, options.idle_timeout)
     machine = IMachine(disk, None) if options.short_circuit else None
+    in_flight = options.upload_memory.size if options.upload_memory else UPLOAD_MEMORY
     return Context(
         runtime,
         disk,
@@ -685,8 +681,7 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
         options.idle_timeout,
         options.hedge_after,
         AnyMember(caller) if options.any_member else None,
-        short_circuit,
         search=LoginSearch(login, is_over=login is not None or not is_real),
         local_files=LocalFiles(runtime, machine, options.hedge_after) if machine else None,
-        shared_memory=SharedMemories(runtime.reactor, machine) if machine else None,
+        shared_memory=SharedMemory(runtime.reactor, machine, in_flight) if machine else None,
     )

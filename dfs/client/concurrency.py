@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredList, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
 from twisted.python.failure import Failure
 
 from dfs.runtime.locks import Lock, Semaphore
@@ -193,6 +193,20 @@ async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:
         if late.active():
             late.cancel()
         work.cancel()
+
+
+async def unless_late(reactor: Any, seconds: float, work: Deferred[T]) -> T | None:
+    """The result of ``work``, or None if it had to be cancelled after so many seconds."""
+    late = reactor.callLater(seconds, work.cancel)
+    try:
+        return await work
+    except CancelledError:
+        if late.active():
+            raise
+        return None
+    finally:
+        if late.active():
+            late.cancel()
 
 
 def after(work: Deferred[Any]) -> Deferred[None]:

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Protocol
 
+from twisted.internet.defer import CancelledError, DeferredList
+
+from dfs.client.concurrency import after, cancellable
 from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDiskFile
 from dfs.disk.sparse import write_sparse
+from dfs.runtime.interfaces import IThreads
 
 
 class Destination(Protocol):
@@ -80,3 +85,20 @@ class PieceDestination:
         if offset <= self._offset:  # each replica begins anew, and nothing of one that failed may stay
             self.pieces = []
         self.pieces += within(self._offset, self._length, offset, pieces)[1]
+
+
+async def write_to(threads: IThreads, destination: Destination, offset: int, pieces: Sequence[memoryview]) -> None:
+    """Nothing is written after this returns, even if it is cancelled."""
+    if isinstance(destination, PieceDestination):  # it copies nothing
+        destination.write(offset, pieces)
+        return
+    writing = threads.run(destination.write, offset, pieces)
+    try:
+        await after(writing)
+    except CancelledError:
+        while not writing.called:
+            with suppress(CancelledError):  # whoever gives us up twice must wait, too
+                await after(writing)
+        await DeferredList([writing], consumeErrors=True)
+        raise
+    await cancellable(writing)  # Twisted cannot await a failed Deferred from within its own callbacks

@@ -101,7 +101,7 @@ def _read(disk: IDisk, pair: Pair) -> LocalFile:
 
 
 def _part(content: bytes, start: int, length: int) -> BufferedBody:
-    return BufferedBody(0, length, (content[start : start + length],), True)
+    return BufferedBody(0, length, [content[start : start + length]], True)
 
 
 class UploadMany:

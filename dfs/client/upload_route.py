@@ -7,6 +7,8 @@ one chunk up to 4 MiB, in memory   shares its requests with other such files (:m
 a path                             has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
+
+A batch and a stream each carry copies or shards.  Beside the chunk servers both go through shared memory instead.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from dfs.client.context.context import LARGE
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import upload_small, write_granted
+from dfs.client.small.small import upload_small
 from dfs.client.upload.begin import UploadOptions, with_scheme
 from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
@@ -50,9 +52,7 @@ def upload_any(
             options = evolve(options, properties=options.final_properties(), final_properties=None)
         return (_upload_held if len(source) > PIECE else _upload_batched)(requests, source, options, progress)
     if isinstance(source, str | os.PathLike):
-        saves_a_trip = is_file and context.caller.is_far and not (options.final_properties or context.fence)
-        small = partial(write_granted, requests) if saves_a_trip else None
-        return upload_path(context, os.path.abspath(source), options, progress, small)
+        return upload_path(context, os.path.abspath(source), options, progress)
     if isinstance(source, AsyncIterator):
         source = from_iterator(source, options.chunk_size_for(None))
     if isinstance(source, StreamSource):

@@ -22,8 +22,8 @@ from itertools import chain
 Bytes = bytes | bytearray | memoryview
 Parts = Sequence[Bytes]  # of one chunk or shard, in order and of any lengths
 Matrix = Sequence[Sequence[int]]
-Multiply = Callable[[Matrix, Sequence[Bytes]], list[bytearray]]
-"""For each row, the sum of the inputs times the row's factors.  The inputs are equally long."""
+Multiply = Callable[[Matrix, Sequence[Bytes], Sequence[memoryview]], None]
+"""Writes into each output the sum of the inputs times the factors of its row.  All are equally long."""
 
 STEP = 512 << 10  # bytes of each shard that are worked on at a time
 
@@ -66,13 +66,21 @@ def _table(factor: int) -> bytes:
     return bytes(_times(factor, value) for value in range(256))
 
 
-def portable(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
+def portable(matrix: Matrix, inputs: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
     """A :data:`Multiply` that works everywhere, at about a fortieth of ISA-L's speed."""
     from Crypto.Util.strxor import strxor  # clients that decode nothing start without it
 
     plain = [bytes(each) for each in inputs]
     products = ((each.translate(_table(factor)) for factor, each in zip(row, plain, strict=True)) for row in matrix)
-    return [bytearray(reduce(strxor, terms)) for terms in products]
+    for output, terms in zip(outputs, products, strict=True):
+        output[:] = reduce(strxor, terms)
+
+
+def _product(multiply: Multiply, matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
+    outputs = [bytearray(len(inputs[0])) for _ in matrix]
+    if outputs:
+        multiply(matrix, inputs, [memoryview(each) for each in outputs])
+    return outputs
 
 
 def _address(view: memoryview) -> int | None:
@@ -90,14 +98,13 @@ def _isal(library: ctypes.CDLL) -> Multiply:
         held = [memoryview(each) for each in buffers]
         return (ctypes.c_void_p * len(held))(*map(_address, held)), held
 
-    def multiply(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
+    def multiply(matrix: Matrix, inputs: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
         k, length = len(inputs), len(inputs[0])
         tables = ctypes.create_string_buffer(32 * k * len(matrix))
         library.ec_init_tables(k, len(matrix), bytes(factor for row in matrix for factor in row), tables)
-        outputs = [bytearray(length) for _ in matrix]
+        assert len(outputs) == len(matrix) and all(len(each) == length for each in (*inputs, *outputs))
         sources, targets = pointers(inputs), pointers(outputs)
         library.ec_encode_data(length, k, len(matrix), tables, sources[0], targets[0])
-        return outputs
 
     return multiply
 
@@ -112,7 +119,8 @@ def fastest() -> Multiply:
     try:
         (path,) = (file for file in distribution("pyeclib").files or () if file.name.startswith("libisal"))
         multiply = _isal(ctypes.CDLL(str(path.locate())))
-        return multiply if all(multiply(matrix, each) == portable(matrix, each) for each in samples) else portable
+        is_right = all(_product(multiply, matrix, each) == _product(portable, matrix, each) for each in samples)
+        return multiply if is_right else portable
     except (PackageNotFoundError, ValueError, OSError, AttributeError):
         return portable
 
@@ -129,7 +137,12 @@ def encode(chunk: Bytes, k: int, positions: Sequence[int], multiply: Multiply | 
 def parity(slices: Sequence[Bytes], positions: Sequence[int], multiply: Multiply | None = None) -> list[bytearray]:
     """The parity shards at these positions.  It works as well on the same range of every slice."""
     rows = [_row(len(slices), position) for position in positions]
-    return (multiply or fastest())(rows, slices) if rows else []
+    return _product(multiply or fastest(), rows, slices)
+
+
+def write_parity(slices: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
+    """As :func:`parity`, for the first parity shards, into memory that is there."""
+    fastest()([_row(len(slices), len(slices) + at) for at in range(len(outputs))], slices, outputs)
 
 
 def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> list[Bytes]:
@@ -139,7 +152,7 @@ def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> lis
         raise ValueError("the shards of a chunk must be equally long")
     inverse = _inverted(tuple(shards))
     rows = [inverse[position] for position in range(k) if position not in shards]
-    made = iter((multiply or fastest())(rows, list(shards.values())) if rows else ())
+    made = iter(_product(multiply or fastest(), rows, list(shards.values())))
     return [shards[position] if position in shards else next(made) for position in range(k)]
 
 

@@ -20,7 +20,7 @@ The simulated disk, which forgets what was not synced, is ``dfs.simulation.world
 """
 
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IFilePassing, Space
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, Space
 from dfs.disk.real import RealDisk, RealFile, RealLock
 
 __all__ = [
@@ -31,7 +31,6 @@ __all__ = [
     "IDisk",
     "IDiskFile",
     "IDiskLock",
-    "IFilePassing",
     "Locked",
     "NotFound",
     "ReadOnly",

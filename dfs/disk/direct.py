@@ -4,12 +4,13 @@ Chunk servers sync a streamed chunk at once, and seldom read it soon.  Copying i
 of their CPU time, and pushed out what is read often.  Ordinary reads still use the cache.
 
 O_DIRECT promises nothing about durability, so every sync stays as it is.  It takes only whole pages from aligned
-memory: they are copied into a buffer that is used again, and a last partial page is written in the ordinary way.  So
-is everything on a file system that refuses O_DIRECT.
+memory.  Pages that lie otherwise are copied into a buffer that is used again, and a last partial page is written in the
+ordinary way.  So is everything on a file system that refuses O_DIRECT.
 """
 
 from __future__ import annotations
 
+import ctypes
 import errno
 import fcntl
 import mmap
@@ -29,8 +30,20 @@ Piece = bytes | memoryview | bytearray
 Write = Callable[[Sequence[Piece], int], int]
 
 
+def _is_aligned(view: memoryview) -> bool:
+    """Whether it has a whole page, and begins at the start of one."""
+    buffer = (ctypes.c_void_p * 16)()  # room for a Py_buffer, whose first field is the address
+    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), buffer, 0)
+    address: int = buffer[0] or 0
+    ctypes.pythonapi.PyBuffer_Release(buffer)
+    return len(view) >= PAGE and address % PAGE == 0
+
+
 def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryview]:
     """The whole pages of the pieces, one filling of the buffer after the other."""
+    if len(pieces) == 1 and _is_aligned(whole := memoryview(pieces[0])):
+        yield whole[: len(whole) - len(whole) % PAGE]
+        return
     filled = 0
     for rest in rest_of(pieces, 0):
         while rest:

@@ -256,7 +256,7 @@ class EncryptedFile:
 
 @implementer(ISharedSync)
 class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
-    """Encrypts the content of files.  Names, times and lengths stay readable.  It passes no files to other processes.
+    """Encrypts the content of files.  Names, times and lengths stay readable.
 
     :param folder_key: 32 random bytes.
     :param entropy: gives unguessable bytes, on any thread.

@@ -175,43 +175,26 @@ class ISharedSync(Interface):
         """Like :meth:`sync_together`, in place of :meth:`IDisk.sync_folder`.  Raises DiskError."""
 
 
-class ITrustedFile(IDiskFile):
-    """A file that was passed by a process of this user or of root.  Either could change this process anyway."""
-
-
-class IFilePassing(Interface):
-    """What the kernel's files can, and simulated ones cannot: an open file goes to another process of the machine,
-    which reads it by itself.  A disk provides it beside :class:`IDisk`, or does not."""
-
-    def descriptor(file: IDiskFile) -> int:
-        """The number of an open file of this disk, to be sent; the file stays the caller's to close."""
-
-    def ask_for_file(name: str, question: bytes, timeout: float) -> IDiskFile | None:
-        """Connect to the UNIX socket of this name, send ``question``, and take the open file that the first byte of the
-        answer brings; None where it comes without one.  Waits at most ``timeout`` seconds for each step."""
-
-
 class ISharedMemory(Interface):
     """Memory that other processes of the same user can read."""
 
     address = Attribute("A str by which they find it.  Nobody can guess it.")
 
-    def write(pieces: Sequence[memoryview]) -> None:
-        """Put these at its start, one after the other.  Raises DiskError."""
+    view = Attribute("All of it, as a writable memoryview.  Only pages that were written take memory.")
 
     def close() -> None:
-        """Release the shared memory."""
+        """Nobody finds it any more.  It ends with the last view of it, in whichever process."""
 
 
 class IMachine(Interface):
     """What the processes of one machine can share (doc/adr/neighbours.md).  A disk can be adapted to it, or cannot.
     No call waits for a disk, so all may be made on the reactor thread."""
 
-    def share_memory() -> ISharedMemory:
+    def share_memory(length: int) -> ISharedMemory:
         """Create a region of shared memory.  Raises DiskError."""
 
-    def read_memory(address: str, length: int, offset: int) -> bytes:
-        """Copy exactly ``length`` bytes from shared memory.  The address may come from anybody.  Raises DiskError."""
+    def map_memory(address: str) -> memoryview:
+        """A read-only view of shared memory.  The address may come from anybody.  Raises DiskError."""
 
     def disk_of(server: str) -> IDisk:
         """The file system in which the paths of this chunk server lie."""

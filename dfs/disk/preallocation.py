@@ -1,4 +1,5 @@
-"""Space that a file holds behind its end.  No other program can take it, and the file can grow into it on a full disk.
+"""Space that a file holds behind its content.  No other program can take it, and the file can grow into it on a full
+disk.
 
 A file system that cannot allocate space in advance holds none.  Everything here blocks and raises DiskError.
 """
@@ -17,6 +18,9 @@ _log = Logger()
 LEAST = 16 << 10  # less than this behind the end is only the file system's rounding
 PIECE = 1 << 20
 TRIES = 4
+SHORT = 128 << 10  # a longer append gains too little from filler to be written twice
+FILLER = memoryview(b"dfs: unused page" * (PIECE // 16))
+"""Not zeros, so that records which a disk has lost cannot pass for it."""
 
 
 def make_folder_for_reserves(disk: IDisk, folder: str) -> None:
@@ -36,6 +40,17 @@ def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
     with suppress(DiskFull):
         file.allocate(length)
     return disk.stat(file.path).allocated
+
+
+def fill_ahead(file: IDiskFile, start: int, end: int, limit: int) -> None:
+    """After a short append from ``start`` to ``end`` that has reached the end of the file, write FILLER behind it.
+
+    The next appends then overwrite it.  Their syncs change no length and no extent, so they need no commit of the file
+    system's journal: one flush of the disk instead of two.  The file at most doubles, and grows no further than
+    ``limit``.  A disk without room for the filler does without it."""
+    if end - start < SHORT and end < limit and file.size() <= end:
+        with suppress(DiskFull):
+            file.pwrite([FILLER[: min(end, limit - end)]], end)
 
 
 def take_back(disk: IDisk, file: IDiskFile, length: int) -> None:

@@ -26,10 +26,7 @@ import fcntl
 import mmap
 import os
 import shutil
-import socket
 import stat as modes
-import struct
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
@@ -43,15 +40,11 @@ from dfs.disk.interfaces import (
     IDisk,
     IDiskFile,
     IDiskLock,
-    IFilePassing,
     IMachine,
-    ISharedMemory,
     ISharedSync,
-    ITrustedFile,
     Space,
 )
 
-_PEER = struct.Struct("iII")  # process, user, group
 ERRORS: dict[int, type[DiskError]] = {
     errno.ENOENT: NotFound,
     errno.ENOTDIR: NotFound,
@@ -78,13 +71,11 @@ UNSUPPORTED = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL, errno.ESPIPE)
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 """What Linux draws anew at each start of the machine."""
 
-DESCRIPTOR = 4
 """Bytes of a descriptor's number in a message."""
 
 PERMISSIONS = 0o777  # without those that let a program run as somebody else
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700
-MFD_CLOEXEC = 1
 
 
 def offset_function(libc: Any, name: str) -> Any:
@@ -128,17 +119,6 @@ class syncing(translated):  # noqa: N801
 
     def _ours(self, reason: str, number: int) -> DiskError:
         return SyncFailed(self._path, f"sync failed: {reason}", number)
-
-
-def memory_file(name: str) -> int:
-    """The descriptor of a new file that lies on no disk.  Raises OSError.
-
-    Some builds of Python, such as conda-forge's, lack ``os.memfd_create``.
-    """
-    descriptor: int = _libc.memfd_create(name.encode(), MFD_CLOEXEC)
-    if descriptor < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return descriptor
 
 
 def sync_descriptor(descriptor: int) -> None:
@@ -372,30 +352,7 @@ class RealLock(RealFile):
         self.close()
 
 
-@implementer(ITrustedFile)
-class TrustedFile(RealFile):
-    """See ITrustedFile."""
-
-
-def user_at(connection: socket.socket) -> int:
-    """The user of the process at the other end of a UNIX socket."""
-    _, user, _ = _PEER.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
-    return int(user)
-
-
-@implementer(ISharedMemory)
-class SharedMemory(RealFile):
-    def __init__(self) -> None:
-        name = shared_memory.new_name()
-        with translated("shared memory"):
-            super().__init__("shared memory", memory_file(name))
-        self.address = shared_memory.address_of(self.fileno(), name)
-
-    def write(self, pieces: Sequence[memoryview]) -> None:
-        self.pwrite(pieces, 0)
-
-
-@implementer(IDisk, IFilePassing, IMachine, ISharedSync)
+@implementer(IDisk, IMachine, ISharedSync)
 class RealDisk:
     """The file system of this process.
 
@@ -544,30 +501,13 @@ class RealDisk:
                 raise
         return RealLock(path, descriptor, self._files)
 
-    def share_memory(self) -> SharedMemory:
-        return SharedMemory()
-
-    def read_memory(self, address: str, length: int, offset: int) -> bytes:
+    def share_memory(self, length: int) -> shared_memory.SharedMemory:
         with translated("shared memory"):
-            return shared_memory.read(address, length, offset)
+            return shared_memory.SharedMemory(length)
+
+    def map_memory(self, address: str) -> memoryview:
+        with translated("shared memory"):
+            return shared_memory.view_of(address)
 
     def disk_of(self, server: str) -> RealDisk:
         return self
-
-    def descriptor(self, file: IDiskFile) -> int:
-        assert isinstance(file, RealFile)
-        return file.fileno()
-
-    def ask_for_file(self, name: str, question: bytes, timeout: float) -> RealFile | None:
-        shown = name.replace("\0", "@")
-        with translated(shown), socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
-            asking.settimeout(timeout)
-            asking.connect(name)
-            user = user_at(asking)
-            asking.sendall(question)
-            # Not socket.recv_fds, which forgets its flags: the descriptor would be inherited.
-            answer, passed, _, _ = asking.recvmsg(1, socket.CMSG_LEN(DESCRIPTOR), socket.MSG_CMSG_CLOEXEC)
-            if not answer:
-                raise OSError(errno.ECONNRESET, "no answer came")
-        kind = TrustedFile if user in (0, os.geteuid()) else RealFile
-        return kind(f"a file from {shown}", int.from_bytes(passed[0][2], sys.byteorder)) if passed else None

@@ -1,33 +1,70 @@
-"""Reads the shared memory of another process, on Linux.
+"""Memory that processes share, on Linux.
 
-Shared memory is a file that lies on no disk, and that another process opens through /proc.  Its address names a
-process, a descriptor and the random name of the file.  Only the same user can learn that name.
+It is a file that lies on no disk, and that another process opens through /proc.  Its address names a process, a
+descriptor and the random name of the file.  Only the same user can learn that name.  The file is sealed against
+shrinking, which would kill a process that has mapped it.
 """
 
 from __future__ import annotations
 
+import ctypes
 import errno
+import fcntl
+import mmap
 import os
 import re
+from weakref import WeakValueDictionary
+
+from zope.interface import implementer
+
+from dfs.disk.interfaces import ISharedMemory
 
 _ADDRESS = re.compile(r"(/proc/[0-9]+/fd/[0-9]+) (dfs-[0-9a-f]{32})")
+# Some builds of Python, such as conda-forge's, have neither os.memfd_create nor these constants.
+MFD_CLOEXEC, MFD_ALLOW_SEALING, F_ADD_SEALS, F_GET_SEALS, F_SEAL_SHRINK = 1, 2, 1033, 1034, 2
+
+_libc = ctypes.CDLL(None, use_errno=True)
+_mapped: WeakValueDictionary[str, mmap.mmap] = WeakValueDictionary()
 
 
-def new_name() -> str:
-    return f"dfs-{os.urandom(16).hex()}"
+def memory_file(name: str) -> int:
+    """The descriptor of a new file that lies on no disk.  Raises OSError."""
+    descriptor: int = _libc.memfd_create(name.encode(), MFD_CLOEXEC | MFD_ALLOW_SEALING)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
 
 
-def address_of(descriptor: int, name: str) -> str:
-    return f"/proc/{os.getpid()}/fd/{descriptor} {name}"
+@implementer(ISharedMemory)
+class SharedMemory:
+    """Raises OSError."""
+
+    def __init__(self, length: int) -> None:
+        name = f"dfs-{os.urandom(16).hex()}"
+        self._file = file = os.fdopen(memory_file(name), "r+b", buffering=0)
+        self.address = f"/proc/{os.getpid()}/fd/{file.fileno()} {name}"
+        try:
+            file.truncate(length)
+            fcntl.fcntl(file, F_ADD_SEALS, F_SEAL_SHRINK)
+            self.view = memoryview(mmap.mmap(file.fileno(), length))
+        except OSError:
+            file.close()
+            raise
+
+    def close(self) -> None:
+        self._file.close()
 
 
-def read(address: str, length: int, offset: int) -> bytes:
-    """
-    Read a range of another process's shared memory.  Raises OSError.
+def view_of(address: str) -> memoryview:
+    """Another process's shared memory.  It stays mapped while any view of it is in use.  Raises OSError."""
+    if (mapping := _mapped.get(address)) is None:
+        mapping = _mapped[address] = _map(address)
+    return memoryview(mapping)
 
-    The file is held without being opened until it is known to be that memory, and this user's.  Otherwise a client
-    could have any file read that some process has open, or one that hangs.
-    """
+
+def _map(address: str) -> mmap.mmap:
+    """The file is held without being opened until it is known to be that memory, and this user's.  Otherwise a client
+    could have any file read that some process has open, or one that hangs."""
     if (found := _ADDRESS.fullmatch(address)) is None:
         raise OSError(errno.EINVAL, "its address is malformed")
     if os.lstat(found[1]).st_uid != os.geteuid():
@@ -36,13 +73,9 @@ def read(address: str, length: int, offset: int) -> bytes:
     try:
         if os.readlink(path := f"/proc/self/fd/{held}") != f"/memfd:{found[2]} (deleted)":
             raise OSError(errno.ENOENT, "it is gone")
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        with open(path, "rb", buffering=0) as file:
+            if not fcntl.fcntl(file, F_GET_SEALS) & F_SEAL_SHRINK or not os.fstat(file.fileno()).st_size:
+                raise OSError(errno.EINVAL, "it is empty, or not sealed")
+            return mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
     finally:
         os.close(held)
-    try:
-        content = os.pread(descriptor, length, offset)
-    finally:
-        os.close(descriptor)
-    if len(content) < length:
-        raise OSError(errno.EINVAL, "it is too short")
-    return content

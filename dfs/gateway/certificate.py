@@ -24,7 +24,8 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
-from dfs.disk.real import RealDisk, memory_file
+from dfs.disk.real import RealDisk
+from dfs.disk.shared_memory import memory_file
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security import authority
 from dfs.protocol.security.keys import read_key_file

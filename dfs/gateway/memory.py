@@ -1,10 +1,10 @@
 """One bound on the memory of all connections together.
 
 The bound is divided in four.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
-asking, so small requests never wait.  64 to 96 MiB are for the chunks that are on their way to the chunk servers.  A
-32nd is for the :class:`ContentCache`.  The rest is two pools: a quarter for guests, and the remainder for requests that
-have shown a key.  So guests can make only other guests wait.  A request takes a :class:`Share` of its pool until it
-ends:
+asking, so small requests never wait.  64 to 128 MiB are for the chunks that are on their way to the chunk servers,
+in shared memory or not.  A 32nd is for the :class:`ContentCache`.  The rest is two pools: a quarter for guests, and the
+remainder for requests that have shown a key.  So guests can make only other guests wait.  A request takes a
+:class:`Share` of its pool until it ends:
 
 - A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
 - A long body for a coded folder wants a large chunk.  Only a few get one at a time (:class:`LargeShares`), and the
@@ -69,7 +69,7 @@ class Memory:
         self.ledger = ledger = ledger or Ledger()
         ledger[Column.PROCESSES].set(1)
         ledger.publish()
-        size = max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound * 3 // 16))
+        size = max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound // 4))
         self.uploads = _semaphore(reactor, size, ledger[Column.UPLOADS], ledger[Column.UPLOADS_WAITING])
         pooled = bound - bound // 4 - self.uploads.size - bound // 32
         self.cache = ContentCache(bound // 32, ledger[Column.PROCESSES])
@@ -225,7 +225,7 @@ class Pool:
     def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore, tallies: Sequence[Tally]) -> None:
         self._reactor, self.size = reactor, size
         self.held, since, self.downloading, large, large_since = tallies
-        self.large = LargeShares(reactor, _semaphore(reactor, size * 9 // 16, large, large_since), uploads)
+        self.large = LargeShares(reactor, _semaphore(reactor, size * 5 // 8, large, large_since), uploads)
         self._line = Line(reactor, since, self._serve)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
 

@@ -1,7 +1,8 @@
 """Digests that are compared with what metadata has recorded: of the bytes that a reader gets, and of inventories.
 
-A reader compares bytes with their committed SHA-256, or with their fast hash (XXH3-128) if they have one.  The fast
-hash finds damage but not forgery.  It can only accept bytes: if it differs, the SHA-256 decides (doc/adr/checksums.md).
+A chunk is known by its SHA-256.  A shard is known by its fast hash (XXH3-128) with a tag behind it, in the same 32
+bytes, or by its SHA-256.  A data shard of the second kind may have a fast hash besides, which can only accept bytes: if
+it differs, the SHA-256 decides.  A fast hash finds damage but not forgery (doc/adr/checksums.md).
 
 A chunk server and metadata compare the digest of a range of replicas before they exchange lists.  That is
 the sum, modulo 2**128, of one hash a replica; so a range's digest follows its adds and removes one by one, in any
@@ -15,22 +16,62 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 from hashlib import blake2b, sha256
+from typing import Protocol
 
 from xxhash import xxh3_128
 
 from dfs.codec.erasure import Bytes
 
 DIGEST_LENGTH = 16
+FAST_TAG = b"xxh3".ljust(16, b"\0")
 _MODULUS = 1 << (8 * DIGEST_LENGTH)
 _REPLICA = struct.Struct(">QIQ")
 
 
-def fast_hash_of(parts: Iterable[Bytes]) -> bytes:
-    """The XXH3-128 of the parts, joined."""
-    digest = xxh3_128()
+class Digest(Protocol):
+    """A hash being computed."""
+
+    def update(self, content: Bytes, /) -> None: ...
+
+    def digest(self) -> bytes: ...
+
+
+class _FastDigest:
+    def __init__(self) -> None:
+        self._state = xxh3_128()
+
+    def update(self, content: Bytes, /) -> None:
+        self._state.update(content)
+
+    def digest(self) -> bytes:
+        return self._state.digest() + FAST_TAG
+
+
+def is_fast(recorded: bytes) -> bool:
+    """Whether the recorded hash of a piece is a fast one."""
+    return recorded.endswith(FAST_TAG)
+
+
+def new_digest(fast: bool) -> Digest:
+    return _FastDigest() if fast else sha256()
+
+
+def hash_of(parts: Iterable[Bytes], fast: bool) -> bytes:
+    """The hash of the parts, joined, as it is recorded."""
+    digest = new_digest(fast)
     for part in parts:
         digest.update(part)
     return digest.digest()
+
+
+def has_hash(parts: Iterable[Bytes], recorded: bytes) -> bool:
+    """Whether the parts, joined, have this hash of either kind."""
+    return hash_of(parts, is_fast(recorded)) == recorded
+
+
+def fast_hash_of(parts: Iterable[Bytes]) -> bytes:
+    """The XXH3-128 of the parts, without a tag."""
+    return hash_of(parts, True)[:DIGEST_LENGTH]
 
 
 class Comparison:
@@ -42,30 +83,25 @@ class Comparison:
 
     def __init__(self, committed: bytes, fast_hash: bytes | None = None) -> None:
         self._committed, self._fast_hash = committed, fast_hash
-        self._fast, self._sha256 = xxh3_128(), sha256()
+        self._digest = new_digest(fast_hash is not None or is_fast(committed))
         self._kept: list[Bytes] = []
 
     def update(self, part: Bytes) -> None:
-        if self._fast_hash is None:
-            self._sha256.update(part)
-        else:
-            self._fast.update(part)
+        self._digest.update(part)
+        if self._fast_hash is not None:
             self._kept.append(part)
 
     def matches(self) -> bool:
         """Whether the parts are the committed bytes."""
-        kept, self._kept = self._kept, []
-        if self._fast.digest() == self._fast_hash:
-            return True
-        for part in kept:
-            self._sha256.update(part)
-        return self._sha256.digest() == self._committed
+        kept, self._kept, found = self._kept, [], self._digest.digest()
+        if self._fast_hash is None:
+            return found == self._committed
+        return found[:DIGEST_LENGTH] == self._fast_hash or has_hash(kept, self._committed)
 
 
 def matches(content: Bytes, committed: bytes, fast_hash: bytes | None = None) -> bool:
     """A :class:`Comparison` of bytes that are all there."""
-    is_accepted = fast_hash is not None and xxh3_128(content).digest() == fast_hash
-    return is_accepted or sha256(content).digest() == committed
+    return (fast_hash is not None and xxh3_128(content).digest() == fast_hash) or has_hash((content,), committed)
 
 
 def replica_hash(file_id: int, index: int, number: int) -> int:

@@ -9,6 +9,8 @@ Everything here is called and fires on the reactor thread.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import field, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
@@ -16,12 +18,12 @@ from zope.interface import Attribute, Interface
 
 from dfs.codec.record import record
 from dfs.protocol.errors import DFSError
-from dfs.protocol.messages.batches import ChunksWritten, PutChunks
 from dfs.protocol.messages.files import ReplicaPlace
 from dfs.protocol.messages.keys import Claim
+from dfs.protocol.messages.shared import SharedPiece
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.keys import KeyRing
-from dfs.protocol.values import ChunkRef, Purpose, Role
+from dfs.protocol.values import ChunkRef, Description, Purpose, Role
 from dfs.runtime.tcp import TcpInfo
 
 SPOKEN = (1, 1)
@@ -215,6 +217,17 @@ class IService(Interface):
         """A one-way message.  Raises DFSError where the connection is to end with that reason."""
 
 
+@record
+class SharedReplica:
+    """A replica that is to be stored from shared memory.  ``is_spare``: readers will ask another one first."""
+
+    ref: ChunkRef
+    length: int
+    piece: SharedPiece
+    description: Description
+    is_spare: bool
+
+
 class INeighbour(Interface):
     """What a chunk server does for a metadata server in its own process (doc/adr/neighbours.md).  No byte of a file
     passes here.  The metadata server has checked the client's rights."""
@@ -222,6 +235,6 @@ class INeighbour(Interface):
     def locate(ref: ChunkRef) -> ReplicaPlace | None:
         """Where a replica lies now.  None if it is to be read over a socket."""
 
-    def put_shared(request: PutChunks, memory: str, offset: int) -> Deferred[ChunksWritten]:
-        """Store the batch of this position from shared memory.  It is neither forwarded nor committed.  Fails with
+    def store(memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> Deferred[list[int]]:
+        """Make replicas durable from shared memory, and give their numbers.  Those of a batch are packed.  Fails with
         DFSError, and never fires if the server ends first.  It fires in the chunk server's turn of the reactor."""

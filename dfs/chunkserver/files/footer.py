@@ -9,7 +9,7 @@ Footer, ``n`` = pieces of 64 KiB in ``length``, the last one perhaps shorter;
 all numbers big endian::
 
     offset size
-       0     1   version, 2; 1 where nobody told the file's name
+       0     1   version, 2; 1 where nobody told the file's name; 3 for a shard with a fast hash
        1     3   magic, "DFC"
        4     1   cipher; 0: the bytes are as the client sent them (others are reserved)
        5     3   zero
@@ -20,10 +20,10 @@ all numbers big endian::
       40     8   generation
       48     8   length of the chunk, bytes
       56     8   number of the add at this node
-      64    32   SHA-256 of the chunk
+      64    32   SHA-256 of the chunk; in version 3 its fast hash (dfs.protocol.digests)
       96    4n   CRC-32C of each piece
 
-Description, version 2 only, from ``d`` = 96 + 4n on; ``k`` = 24 + length of the name, 0 in version 1::
+Description, from version 2 on, from ``d`` = 96 + 4n on; ``k`` = 24 + length of the name, 0 in version 1::
 
        d     1   bit 0: this is the last chunk of the file; bit 1: the file's size is known; others zero
      d+1     1   replication
@@ -54,6 +54,7 @@ from construct import Struct as Layout
 from crc32c import crc32c
 
 from dfs.codec.record import record
+from dfs.protocol.digests import is_fast
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_NAME,
@@ -65,7 +66,7 @@ from dfs.protocol.values import (
     Label,
 )
 
-NAMELESS, VERSION = 1, 2
+NAMELESS, NAMED, VERSION = 1, 2, 3
 MAGIC = b"DFC"
 END_MAGIC = b"DFCE"
 HEAD_LENGTH = 96
@@ -90,7 +91,7 @@ description_layout = Layout(
     "name" / Bytes(lambda context: context.name_length),
 )
 footer_layout = Layout(
-    "version" / OneOf(Int8ub, (NAMELESS, VERSION)),
+    "version" / OneOf(Int8ub, (NAMELESS, NAMED, VERSION)),
     "magic" / Const(MAGIC),
     "cipher" / Int8ub,
     "zero" / Const(bytes(3)),
@@ -103,7 +104,7 @@ footer_layout = Layout(
     "number" / Int64ub,
     "sha256" / Bytes(32),
     "crcs" / Array(lambda context: piece_count(context.length), Int32ub),
-    "description" / If(lambda context: context.version == VERSION, description_layout),
+    "description" / If(lambda context: context.version != NAMELESS, description_layout),
     "end_magic" / Const(END_MAGIC),
     "footer_length" / Int32ub,
     "checksum" / Int32ub,
@@ -158,7 +159,7 @@ def told_length(content: bytes, length: int) -> int:
     where it is cut or says nothing, of one without a description."""
     bare = footer_length(length)
     at = length + bare - TRAILER_LENGTH
-    if content[length : length + 1] != bytes([VERSION]) or len(content) < at + DESCRIPTION_LENGTH:
+    if len(content) < at + DESCRIPTION_LENGTH or content[length] not in (NAMED, VERSION):
         return bare
     return bare + DESCRIPTION_LENGTH + int(_DESCRIPTION.unpack_from(content, at)[2])
 
@@ -167,7 +168,7 @@ def encode(footer: Footer) -> bytes:
     """The footer's bytes.  The number of checksums fits the length (asserted)."""
     assert len(footer.crcs) == piece_count(footer.length), (len(footer.crcs), footer.length)
     head = _HEAD.pack(
-        NAMELESS if footer.description is None else VERSION,
+        NAMELESS if footer.description is None else VERSION if is_fast(footer.sha256) else NAMED,
         MAGIC,
         footer.cipher,
         bytes(3),
@@ -216,9 +217,9 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
     version, magic, cipher, zero, key_id, index, cluster, file_id, generation, length, number, sha256 = (
         _HEAD.unpack_from(body)
     )
-    if version not in (NAMELESS, VERSION) or magic != MAGIC or cipher != 0 or zero != bytes(3):
+    if version not in (NAMELESS, NAMED, VERSION) or magic != MAGIC or cipher != 0 or zero != bytes(3):
         raise BadFooter(
-            "version", f"the footer has version {version} and cipher {cipher}; this server knows 1, 2 and cipher 0"
+            "version", f"the footer has version {version} and cipher {cipher}; this server knows 1 to 3 and cipher 0"
         )
     at = HEAD_LENGTH + 4 * piece_count(length)
     described = bytes(body[at:-TRAILER_LENGTH])

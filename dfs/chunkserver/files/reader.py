@@ -5,9 +5,6 @@ Everything here blocks and runs on a thread, one call at a time a reader.
 
 from __future__ import annotations
 
-import hashlib
-from typing import Protocol
-
 from attrs import frozen
 
 from dfs.chunkserver.errors import CorruptPiece, Unreadable
@@ -19,6 +16,7 @@ from dfs.chunkserver.files.segment_reader import open_record
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.protocol.blocks import first_unsound
+from dfs.protocol.digests import Digest, is_fast, new_digest
 from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef
@@ -32,14 +30,6 @@ def read_footer(file: IDiskFile) -> Footer:
     size = file.size()
     tail = file.pread(footer.MAX_FOOTER, max(0, size - footer.MAX_FOOTER))
     return footer.decode(tail, size)
-
-
-class Digest(Protocol):
-    """A hash being computed."""
-
-    def update(self, content: memoryview, /) -> None: ...
-
-    def digest(self) -> bytes: ...
 
 
 class ChunkReader:
@@ -131,11 +121,12 @@ class ChunkReader:
 
 @frozen
 class WantedRange:
-    """The range that will be read, and what hashes it; ``from_disk``: not from the system's cache."""
+    """The range that will be read.  ``is_hashed``: as its footer's hash was made; ``from_disk``: not from the
+    system's cache."""
 
     offset: int
     length: int
-    digest: Digest | None = None
+    is_hashed: bool = False
     from_disk: bool = False
 
 
@@ -161,8 +152,9 @@ def open_replica(
     start, end = covering(wanted.offset, wanted.length, reader.footer.length)
     length = min(READ, end - start)
     last = start + length == end
+    digest = new_digest(is_fast(reader.footer.sha256)) if wanted.is_hashed else None
     try:
-        first = FirstRead(start, length, wanted.digest, reader.read(start, length, wanted.digest), last)
+        first = FirstRead(start, length, digest, reader.read(start, length, digest), last)
     except BaseException:
         reader.close()
         raise
@@ -195,15 +187,15 @@ def footer_of(disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | N
 
 
 def verify(disk: IDisk, layout: Layout, ref: ChunkRef, where: str | Place | None = None) -> Footer:
-    """Read the whole replica from the disk and compare every CRC-32C and the SHA-256.  Raises ReplicaCorrupt,
+    """Read the whole replica from the disk and compare every CRC-32C and the hash.  Raises ReplicaCorrupt,
     Unreadable, NotFound, DiskError."""
     reader = ChunkReader(disk, layout, ref, where, from_disk=True)
     try:
-        digest = hashlib.sha256()
+        digest = new_digest(is_fast(reader.footer.sha256))
         for offset in range(0, reader.footer.length, READ):
             reader.read(offset, READ, digest)
         if digest.digest() != reader.footer.sha256:
-            raise ReplicaCorrupt("the bytes on disk do not match the SHA-256 of the footer")
+            raise ReplicaCorrupt("the bytes on disk do not match the hash in the footer")
         return reader.footer
     finally:
         reader.close()

@@ -60,10 +60,7 @@ BODY = 128
 """Offset of the body in a record."""
 
 SMALL = PIECE
-"""Bytes of the longest chunk that is packed however it arrives.  Every server compares its SHA-256."""
-
-MAX_PACKED = 1 << 20
-"""Bytes of the longest chunk that is packed if it arrives in a batch."""
+"""Bytes of the longest chunk that is packed however it arrives; in a batch any is.  Every server compares its hash."""
 
 REPLICA, REMOVED, ASIDE = 1, 2, 3
 

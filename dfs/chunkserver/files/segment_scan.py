@@ -4,14 +4,12 @@ Everything here blocks.  Only heads are read, and the bodies of the newest group
 durable before the newest one was written.  So what is bad in them is damage, and what is bad in the newest group
 may be an unfinished write that a power cut left, which was never acknowledged.  Either stays where it is: a start
 destroys nothing, and the process writes to new segments.  Behind a bad record the next
-head is searched from page to page.
+head is searched from page to page.  Only filler up to the end of the file is a clean end; zeros are not.
 
 Bytes that the disk does not read are judged as those of a file: left alone, and not listed.
 """
 
 from __future__ import annotations
-
-import hashlib
 
 from attrs import Factory, define
 
@@ -24,7 +22,9 @@ from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, NewerRecor
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.preallocation import FILLER
 from dfs.protocol.blocks import piece_crcs
+from dfs.protocol.digests import matches
 
 WINDOW = 32 << 10
 """Bytes read by one call of the disk: the heads of several short records, and not all of a long one."""
@@ -37,7 +37,7 @@ class SegmentContent:
     :ivar replicas: heads of replicas that are to be listed.
     :ivar damaged: offsets at which something durable is bad; ``torn``: of what may never have been durable;
         ``unreadable``: of what the disk does not read.
-    :ivar gone: bytes of records that were removed.
+    :ivar gone: bytes of records that were removed, and of filler.
     :ivar aside: heads of records that were set aside in their place.
     """
 
@@ -143,6 +143,9 @@ class _Scan:
             head = None
             if content is not None:
                 head = segment_format.decode_head(content, Place(self._found.number, at), self._nonce)
+            if content and not bad and content == FILLER[: len(content)] and self._ends_in_filler(at):
+                self._found.gone += self._found.length - at
+                return
             if head is None or head.place.offset + BODY + head.body > self._found.length:
                 if not bad and content is not None:
                     self._bad.append(at)
@@ -151,6 +154,10 @@ class _Scan:
             self._nonce = head.nonce
             self._heads.append(head)
             bad, at = False, head.end
+
+    def _ends_in_filler(self, offset: int) -> bool:
+        rest = self._found.length - offset
+        return rest <= len(FILLER) and self._at(offset, rest) == FILLER[:rest].tobytes()
 
     def _judge(self, head: RecordHead, newest: int) -> None:
         if head.footer_version > footers.VERSION:
@@ -174,7 +181,8 @@ class _Scan:
             footer.ref == head.ref
             and footer.cluster == self._layout.cluster
             and footer.crcs == piece_crcs(memoryview(content))
-            and hashlib.sha256(content).digest() == footer.sha256 == head.held.sha256
+            and footer.sha256 == head.held.sha256
+            and matches(content, footer.sha256)
         )
 
     def _at(self, offset: int, length: int) -> bytes | None:

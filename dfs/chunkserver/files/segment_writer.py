@@ -3,7 +3,8 @@
 Everything here blocks and runs on a thread, one call at a time.  The order that makes an acknowledgement true after a
 crash at any step:
 
-1. the records of a group are written behind the last group, in pages of their own;
+1. the records of a group are written behind the last group, in pages of their own, over filler or with new filler
+   behind them (dfs.disk.preallocation.fill_ahead);
 2. fdatasync: the whole group is durable;
 3. where the segment is new, fsync of its folder: so is its name.
 
@@ -15,7 +16,6 @@ at all: the store sees to that.
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -32,6 +32,8 @@ from dfs.chunkserver.files.writer import FULL, WriteRules, check_pieces, sync_fi
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.preallocation import fill_ahead
+from dfs.protocol.digests import matches
 from dfs.protocol.errors import DFSError, NoSpace, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
@@ -60,7 +62,7 @@ class SmallPut:
         if len(self.crcs) != footers.piece_count(len(self.content)):
             raise ReplicaCorrupt(f"{len(self.content)} bytes came with {len(self.crcs)} checksums")
         check_pieces(Block(0, len(self.content), self.crcs, (memoryview(self.content),)))
-        if self.hashes and hashlib.sha256(self.content).digest() != self.sha256:
+        if self.hashes and not matches(self.content, self.sha256):
             raise ReplicaCorrupt(f"the SHA-256 of the {len(self.content)} bytes received differs from the sender's")
 
     def held(self, number: int) -> HeldReplica:
@@ -175,7 +177,7 @@ class SegmentWriter:
         """Make replicas durable; for each its place, or why it is not stored.  Raises SyncFailed."""
         if self._version < segment_format.MEDIUM_VERSION and any(each.held.length > SMALL for each in added):
             self._version = segment_format.MEDIUM_VERSION
-            self._forget()
+            self.close()
         outcomes: list[Place | DiskError] = []
         while len(outcomes) < len(added):
             group: Sequence[Record] = added[len(outcomes) :]
@@ -218,6 +220,8 @@ class SegmentWriter:
         segment.file.bypass_cache(all(each.is_spare for each in group))
         try:
             segment.file.pwrite(pieces, 0 if fresh else start)
+            if self._rules.durable and not fresh:
+                fill_ahead(segment.file, start, at, self._rules.segment_size)
         except DiskError as error:
             self._take_back(segment, start)
             raise error
@@ -270,7 +274,13 @@ class SegmentWriter:
         if segment is not None:
             segment.file.close()
 
-    close = _forget
+    def close(self) -> None:
+        """The next group gets another segment.  This one gives its filler back, while nobody scans it yet."""
+        if (segment := self._open) is not None:
+            with suppress(DiskError):  # a scan passes over filler that stays
+                if segment.file.size() > segment.end:
+                    segment.file.truncate(segment.end)
+        self._forget()
 
     def mark(self, marks: Sequence[Mark]) -> list[int | DiskError]:
         """Change the kind of records, durably; for each the bytes that it takes (0 where it is no record any more), or

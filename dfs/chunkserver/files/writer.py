@@ -17,7 +17,6 @@ Only then may anybody hear that the replica exists.  Healed replicas take steps 
 from __future__ import annotations
 
 import errno
-import hashlib
 from collections.abc import Callable, Sequence
 
 from attrs import frozen
@@ -32,6 +31,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
 from dfs.disk.marks import MarksOf, marks_of
 from dfs.disk.sparse import write_sparse
 from dfs.protocol.blocks import first_unsound, piece_crc
+from dfs.protocol.digests import new_digest
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.limits import MAX_MEDIUM
@@ -73,6 +73,7 @@ class ChunkWriter:
     :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
     :param is_upload: the bytes come from a client, so they stop at a higher mark than those of healing.
     :param is_marking: the temporary file lies among the markers (dfs.chunkserver.files.markers).
+    :param has_fast_hash: it is a shard that is known by its fast hash, in place of a SHA-256.
     :ivar is_renamed: the file has its final name, and keeps it after an error.
     """
 
@@ -91,6 +92,7 @@ class ChunkWriter:
         is_spare: bool = False,
         is_upload: bool = True,
         is_marking: bool = False,
+        has_fast_hash: bool = False,
     ) -> None:
         self._disk = disk
         self._layout = layout
@@ -104,7 +106,7 @@ class ChunkWriter:
         if is_marking:
             self._temporary = f"{layout.changed}/{self._temporary.rpartition('/')[2]}"
         self._file: IDiskFile | None = None
-        self._hash = hashlib.sha256()
+        self._hash = new_digest(has_fast_hash)
         self._hashes, self._is_spare = hashes, is_spare
         self._crcs: list[int] = []
         self._length = 0
@@ -123,7 +125,7 @@ class ChunkWriter:
         for block in blocks:
             self._accept(block)
             check_pieces(block)
-            if self._hashes or self._length + block.length <= SMALL:
+            if self._hashes or max(self._expected or 0, self._length + block.length) <= SMALL:
                 for view in block.pieces:
                     self._hash.update(view)
             pieces += block.pieces

@@ -14,7 +14,7 @@ reads.  It loses its claim after HOLD, so that a hanging disk holds up the jobs 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -23,14 +23,14 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.chunkserver.files.reader import READ, Digest, WantedRange
+from dfs.chunkserver.files.reader import READ, WantedRange
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.forward import Pool, connected
 from dfs.chunkserver.transfer.send import copy_request, send_copy
 from dfs.codec import erasure
 from dfs.codec.erasure import Parts
 from dfs.protocol.blocks import cut_blocks
-from dfs.protocol.digests import fast_hash_of
+from dfs.protocol.digests import DIGEST_LENGTH, Digest, fast_hash_of, has_hash, hash_of, is_fast
 from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt, Unavailable
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection
 from dfs.protocol.messages import (
@@ -130,12 +130,13 @@ class Recoding:
         description = await self._description(order.sources)
         found = await self._enough(order.sources)
         indexes = [output.index for output in order.outputs]
-        made = await self._runtime.threads.run(make_pieces, found, job.length, job.sha256, indexes)
+        fast = {output.index for output in order.outputs if is_fast(output.sha256)}
+        made = await self._runtime.threads.run(make_pieces, found, job.length, job.sha256, indexes, fast)
         found.clear()
         claim.keep(sum(piece_length(index, job.length) for index in indexes))  # the next job may read meanwhile
         for output in order.outputs:
-            if any(output.sha256) and made[output.index][1] != output.sha256:
-                raise ReplicaCorrupt(f"{piece_name(output.index)} came out with another SHA-256 than is recorded")
+            if any(output.sha256[:DIGEST_LENGTH]) and made[output.index][1] != output.sha256:
+                raise ReplicaCorrupt(f"{piece_name(output.index)} came out with another hash than is recorded")
         if is_shard(indexes[0]):
             description = ShardLabel(order.parity, job.length, job.sha256, description).encode()
 
@@ -150,7 +151,7 @@ class Recoding:
             length = piece_length(output.index, job.length)
             if output.grant is None:
                 raise BadRequest("an order to write a piece needs a grant")
-            request = copy_request(self._ref(output), length, (target,), output.grant, description)
+            request = copy_request(self._ref(output), length, sha256, (target,), output.grant, description)
             send = partial(send_copy, self._runtime.reactor, request=request, source=_Made(content), sha256=sha256)
             answer = await connected(self._pool, target, partial(send, sent=partial(sent, content)))
             place = job.file_id, output.index, job.generation
@@ -215,7 +216,7 @@ class Recoding:
         return content
 
     async def _compare(self, source: PieceOrder, content: Parts) -> None:
-        if await self._runtime.threads.run(erasure.sha256_of, content) != source.sha256:
+        if not await self._runtime.threads.run(has_hash, content, source.sha256):
             raise _not_as_recorded(source)
 
     async def _fetch(self, source: PieceOrder) -> Parts:
@@ -322,11 +323,11 @@ def fast_hashes_of(found: Mapping[int, Parts]) -> tuple[bytes, ...]:
 
 
 def make_pieces(
-    found: Mapping[int, Parts], length: int, sha256: bytes, indexes: Sequence[int]
+    found: Mapping[int, Parts], length: int, sha256: bytes, indexes: Sequence[int], fast: Container[int] = ()
 ) -> dict[int, tuple[list[memoryview], bytes]]:
     """
     Compute the wanted pieces from a copy or from k shards.  Returns by index each piece, in parts of READ bytes, and
-    its hash.  Raises ReplicaCorrupt.
+    its hash, which is a fast one for the indexes in ``fast``.  Raises ReplicaCorrupt.
     """
     chunk = next(iter(found.values()))
     if is_shard(next(iter(found))):  # a copy was compared with the committed hash when it was read
@@ -336,4 +337,4 @@ def make_pieces(
     if not is_shard(indexes[0]):
         return {indexes[0]: (list(erasure.cut(chunk, 0, length, READ)), sha256)}
     shards = erasure.encode_parts(chunk, data_of(indexes[0]), [position_of(index) for index in indexes], READ)
-    return {index: (shard, erasure.sha256_of(shard)) for index, shard in zip(indexes, shards, strict=True)}
+    return {index: (shard, hash_of(shard, index in fast)) for index, shard in zip(indexes, shards, strict=True)}

@@ -86,7 +86,7 @@ class Worker:
         reading = await self._store.open_reader(ref)
         try:
             self._check_source(job, reading)
-            request = copy_request(ref, job.length, job.targets, job.grant, reading.footer.description)
+            request = copy_request(ref, job.length, job.sha256, job.targets, job.grant, reading.footer.description)
             send = partial(send_copy, self._runtime.reactor, request=request, source=reading, sha256=job.sha256)
             sent = partial(self.on_sent, job)
             written = await connected(self._pool, job.targets[0], partial(send, check=check, sent=sent))

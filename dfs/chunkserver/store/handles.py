@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import footer as footers
-from dfs.chunkserver.files.reader import ChunkReader, Digest, FirstRead
+from dfs.chunkserver.files.reader import ChunkReader, FirstRead
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import ChunkWriter, NewFile
@@ -22,6 +22,7 @@ from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.chunkserver.store.saved import SavedIndex
+from dfs.protocol.digests import Digest
 from dfs.protocol.errors import BadRequest, DFSError, DiskFailed, ReplicaCorrupt, StaleGeneration
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
@@ -200,13 +201,14 @@ class ReadHandle:
 
     :param first: what was read already; where that is all that was wanted the file is closed, and nothing else may be
         read.
+    :ivar digest: has hashed that, if it was wanted.
     """
 
     def __init__(
         self, disk: StoreDisk, damage: DamageCheck, ref: ChunkRef, reader: ChunkReader, first: FirstRead | None = None
     ) -> None:
         self._disk, self._damage, self._ref, self._reader, self._first = disk, damage, ref, reader, first
-        self.footer = reader.footer
+        self.footer, self.digest = reader.footer, first.digest if first else None
         self._open = first is None or not first.last
         self._busy = self._closed = False
         self._closing: Deferred[None] | None = None

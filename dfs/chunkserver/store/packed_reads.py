@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.reader import ChunkReader
-from dfs.chunkserver.files.segment_format import BODY, MAX_PACKED, REPLICA, SMALL, NewerRecord, Place, decode_head
+from dfs.chunkserver.files.segment_format import BODY, REPLICA, SMALL, NewerRecord, Place, decode_head
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.protocol.digests import matches
 from dfs.protocol.errors import BadRequest, DFSError, DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
 
@@ -71,7 +71,7 @@ def read_batch(
 
 
 def _read_sound(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> dict[int, memoryview]:
-    """The packed ones of one piece whose head and SHA-256 are right, by their place in ``wanted``.  Each segment is
+    """The packed ones of one piece whose head and hash are right, by their place in ``wanted``.  Each segment is
     opened once.  :func:`_read` reads the others: for a longer one the CRCs of its footer cost less than a hash."""
     sound: dict[int, memoryview] = {}
     files: dict[int, IDiskFile] = {}
@@ -85,7 +85,7 @@ def _read_sound(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Pl
             head = decode_head(file.pread(BODY, place.offset), place, None)
             if head is not None and head.kind == REPLICA and head.ref == ref and 0 < head.held.length <= SMALL:
                 content = file.pread(head.held.length, place.offset + BODY)
-                if hashlib.sha256(content).digest() == head.held.sha256:
+                if matches(content, head.held.sha256):
                     sound[at] = memoryview(content)
     return sound
 
@@ -94,7 +94,7 @@ def _read(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place | None, most:
     reader = ChunkReader(disk, layout, ref, place)
     try:
         length = reader.footer.length
-        if not 0 < length <= min(MAX_PACKED, most):
+        if not 0 < length <= most:
             raise BadRequest(f"{length} bytes do not fit in a batch here")
         (block,) = reader.read(0, length)
         return block.pieces[0]

@@ -45,7 +45,8 @@ from dfs.chunkserver.store.saved import SavedIndex
 from dfs.chunkserver.store.witness import Witness
 from dfs.disk import failed_sync
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import DFSError, Forbidden, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.digests import is_fast
+from dfs.protocol.errors import DFSError, Forbidden, ReplicaCorrupt, ReplicaNotFound, UploadGone
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, Description
@@ -176,30 +177,30 @@ class ChunkStore:
 
     def begin(
         self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None = None,
-        hashes: bool = True, is_spare: bool = False, is_upload: bool = True,
+        hashes: bool = True, is_spare: bool = False, is_upload: bool = True, has_fast_hash: bool = False,
     ) -> WriteHandle | SmallWriteHandle:  # fmt: skip
         """A new write.  Raises DiskFailed.
 
         :param limit: the most bytes that the chunk may have.
         :param expected: its length, or None where only the end will tell.
-        :param hashes: see ChunkWriter, also for ``is_spare`` and ``is_upload``.
+        :param hashes: see ChunkWriter, also for the parameters after it.
         """
         self.disk.check_writable()
         dated = self._dated(description)
-        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes, is_spare, is_upload)
+        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes, is_spare, is_upload, has_fast_hash)
         if self._rules.segments and (expected is None or expected <= SMALL):
             return SmallWriteHandle(self.packed, begin_file, ref, limit, expected, dated, is_upload)
         return begin_file()
 
     def _begin_file(
         self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None, hashes: bool,
-        is_spare: bool, is_upload: bool,
+        is_spare: bool, is_upload: bool, has_fast_hash: bool,
     ) -> WriteHandle:  # fmt: skip
         """A new write with a temporary file of its own."""
         disk, nonce = self.disk, self.disk.entropy(8)
         writer = ChunkWriter(
             disk.files, disk.layout, ref, limit, expected, nonce, self._rules, disk.room, description, hashes, is_spare,
-            is_upload, self.saved.is_marking,
+            is_upload, self.saved.is_marking, has_fast_hash,
         )  # fmt: skip
         groups = self._new_files if self._rules.durable and not is_upload else None
         return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, self.hashes, ref, writer, groups)
@@ -215,26 +216,36 @@ class ChunkStore:
         return evolve(description, written_ms=int(1000 * self._runtime.wall_time()))
 
     def put_small(self, puts: Sequence[SmallPut]) -> Deferred[list[HeldReplica | DFSError]]:
-        """Make many replicas of at most MAX_PACKED bytes durable together; what became of each, in order.  Each that
+        """Make many replicas of at most MAX_MEDIUM bytes durable together; what became of each, in order.  Each that
         has a HeldReplica is durable when this fires; nothing is left of the others."""
         return Deferred.fromCoroutine(self._put_small(puts))
 
     async def _put_small(self, puts: Sequence[SmallPut]) -> list[HeldReplica | DFSError]:
         if self._rules.segments:
             return await self.packed.put([evolve(each, description=self._dated(each.description)) for each in puts])
-        begun = [Deferred.fromCoroutine(self._put_file(each)) for each in puts]
+        begun = [Deferred.fromCoroutine(self.put_file(each)) for each in puts]
         return [await each for each in begun]
 
-    async def _put_file(self, small: SmallPut) -> HeldReplica | DFSError:
-        """Store a small replica in a file of its own, when packing is off."""
-        length = len(small.content)
-        blocks = [Block(0, length, small.crcs, (memoryview(small.content),))] if length else []
+    async def put_file(self, whole: SmallPut) -> HeldReplica | DFSError:
+        """Store a replica whose bytes are all here in a file of its own, unless it is short enough to be packed."""
+        length, fast = len(whole.content), is_fast(whole.sha256)
+        blocks = [Block(0, length, whole.crcs, (memoryview(whole.content),))] if length else []
         try:
-            return await self.begin(small.ref, max(1, length), length, small.description, small.hashes).finish(
-                blocks, length, small.sha256
+            writing = self.begin(
+                whole.ref, max(1, length), length, whole.description, whole.hashes, whole.is_spare, has_fast_hash=fast
             )
+            return await writing.finish(blocks, length, whole.sha256)
         except DFSError as error:
             return error
+
+    async def without_garbage(self, stored: Sequence[HeldReplica | DFSError]) -> list[HeldReplica | DFSError]:
+        """Remove the new replicas that came after the order to delete their files.  Raises DFSError."""
+        kept = list(stored)
+        for at, held in enumerate(stored):
+            if isinstance(held, HeldReplica) and self.ended.covers(held.file_id, held.generation):
+                await self.delete(ChunkRef(held.file_id, held.index, held.generation))
+                kept[at] = UploadGone("the file was deleted while this chunk was on its way")
+        return kept
 
     async def trim(self, ref: ChunkRef, number: int, reason: str) -> int:
         """

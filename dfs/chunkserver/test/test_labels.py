@@ -84,7 +84,7 @@ class LabelTests(SynchronousTestCase):
     def test_older_client(self) -> None:
         """A put without a label, from a client of before labels, is stored with a footer of version 1 (S39)."""
         said = asdict(self.request(Description(LABEL, False, 0)), recurse=False)
-        del said["description"]
+        del said["description"], said["has_fast_hash"]
         self.put(m.PutChunk(**said))
         for number in (1, 2):
             self.assertIsNone(self.footer(number).description)

@@ -336,7 +336,7 @@ class LifeTests(SynchronousTestCase):
         for ref in map(chunk, (1, 2, 3)):
             grant = cluster.grant(ref, GrantKind.COPY, spread=Spread(targets, 1))
             connection = world.run_until(pool.acquire(targets[0].address, targets[0].name))
-            puts.append(connection.open_put(copy_request(ref, len(CONTENT), targets, grant, None), 30.0))
+            puts.append(connection.open_put(copy_request(ref, len(CONTENT), b"", targets, grant, None), 30.0))
             puts[-1].answer.addErrback(lambda failure: failure.trap(DFSError))
             for block in blocks_of(CONTENT):
                 puts[-1].write(block)

@@ -6,6 +6,5 @@
 - :mod:`~dfs.chunkserver.transfer.forward`: one server that a put is forwarded to;
 - :mod:`~dfs.chunkserver.transfer.targets`: the tree of a put's servers, and who of them has the chunk;
 - :mod:`~dfs.chunkserver.transfer.get`, :mod:`~dfs.chunkserver.transfer.send`: chunks going out;
-- :mod:`~dfs.chunkserver.transfer.short_circuit`: the open file for a reader on the same machine;
 - :mod:`~dfs.chunkserver.transfer.traffic`: how much clients ask for now.
 """

@@ -50,7 +50,6 @@ from dfs.protocol.errors import (
     DiskFailed,
     InternalError,
     ReplicaCorrupt,
-    UploadGone,
 )
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.protocol.messages import (
@@ -62,7 +61,7 @@ from dfs.protocol.messages import (
     PutChunks,
     PutLabelled,
 )
-from dfs.protocol.redundancy import chunk_of
+from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import PROOF_FOLLOWS, REPLACES_LOST, ChunkRef, Description, GrantKind
 from dfs.runtime.interfaces import Runtime
 
@@ -233,8 +232,9 @@ class ChunkPayload:
         self._vouches = self.is_clients and not is_hashed and len(request.targets) > 1
         hashes = services.all_hash or not (is_hashed and self.is_clients)
         self._writing = services.store.begin(
-            self.ref, request.limit, request.length, described(request), hashes, is_upload=self.is_clients
-        )
+            self.ref, request.limit, request.length, described(request), hashes, is_upload=self.is_clients,
+            has_fast_hash=isinstance(request, PutLabelled) and request.has_fast_hash and is_shard(request.index),
+        )  # fmt: skip
         self._end = (0, b"")
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
@@ -401,10 +401,9 @@ class Put:
         """Store this server's own replicas."""
         try:
             own = await self._payload.store(self._blocks, self._forward_end)
-            if any(map(self._is_garbage, own)):
-                own = [await self._discard(held) for held in own]
-                if isinstance(self._payload.request, PutChunk) and isinstance(own[0], DFSError):
-                    raise own[0]
+            own = await self._services.store.without_garbage(own)
+            if isinstance(self._payload.request, PutChunk) and isinstance(own[0], DFSError):
+                raise own[0]
             self._own = own
             node = self._payload.request.targets[self._payload.request.position].node
             self._quorum.settle(
@@ -418,16 +417,6 @@ class Put:
             self.fail(InternalError(f"{self._services.node} failed to write a chunk", nodes=(self._services.node,)))
         self._blocks.close()
         self._review()
-
-    def _is_garbage(self, held: HeldReplica | DFSError) -> bool:
-        return isinstance(held, HeldReplica) and self._services.store.ended.covers(held.file_id, held.generation)
-
-    async def _discard(self, held: HeldReplica | DFSError) -> HeldReplica | DFSError:
-        """Remove a replica that came after the order to delete its file."""
-        if not isinstance(held, HeldReplica) or not self._is_garbage(held):
-            return held
-        await self._services.store.delete(ChunkRef(held.file_id, held.index, held.generation))
-        return UploadGone("the file was deleted while this chunk was on its way")
 
     async def _forward(self, group: int) -> None:
         """Forward to one child, and collect the replicas that its subtree has stored."""

@@ -13,19 +13,17 @@ Only the primary keeps a medium chunk in the kernel's cache.  It is recorded fir
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Sequence
 
 from attrs import evolve
-from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.files.segment_format import MAX_PACKED, SMALL
+from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.transfer.put import BlockQueue, PutServices
 from dfs.chunkserver.transfer.targets import Quorum
 from dfs.codec.record import record
+from dfs.protocol.digests import matches
 from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt
-from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import (
     ChunkCommit,
     ChunkOutcome,
@@ -58,14 +56,11 @@ def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[
     return contents
 
 
-def compare_hashes(medium: Sequence[tuple[SmallChunk, Sequence[memoryview]]]) -> None:
-    """Verify the SHA-256 of each medium chunk.  Blocks.  Raises ReplicaCorrupt."""
-    for chunk, content in medium:
-        digest = hashlib.sha256()
-        for view in content:
-            digest.update(view)
-        if digest.digest() != chunk.sha256:
-            raise ReplicaCorrupt(f"the SHA-256 of the {chunk.length} bytes received differs from the sender's")
+def compare_hashes(medium: Sequence[SmallPut]) -> None:
+    """Verify the hash of each medium chunk.  Blocks.  Raises ReplicaCorrupt."""
+    for put in medium:
+        if not matches(put.content, put.sha256):
+            raise ReplicaCorrupt(f"the SHA-256 of the {len(put.content)} bytes received differs from the sender's")
 
 
 def description_of(request: PutChunks, chunk: SmallChunk, size: int) -> Description:
@@ -79,7 +74,6 @@ class NewReplica:
 
     ref: ChunkRef
     description: Description
-    is_packed: bool
     is_spare: bool
 
 
@@ -104,22 +98,18 @@ class BatchPayload:
         return [
             NewReplica(
                 ChunkRef(chunk.file_id, 0, chunk.generation), description_of(request, chunk, chunk.length),
-                chunk.length <= MAX_PACKED, chunk.length > SMALL and request.position > 0,
+                chunk.length > SMALL and request.position > 0,
             )
             for chunk in request.chunks
         ]  # fmt: skip
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         chunks = self.request.chunks
-        parts = list(zip(chunks, split(chunks, await self._receive(blocks)), strict=True))
-        if self._hashes and (medium := [part for part in parts if part[0].length > SMALL]):
+        puts = list(map(_small_put, self._replicas, chunks, split(chunks, await self._receive(blocks))))
+        if self._hashes and (medium := [put for put in puts if not put.hashes]):
             await self._services.runtime.threads.run(compare_hashes, medium)
         forward_end()
-        new = [(replica, *part) for replica, part in zip(self._replicas, parts, strict=True)]
-        files = [Deferred.fromCoroutine(self._put_file(*each)) for each in new if not each[0].is_packed]
-        puts = [_small_put(*each) for each in new if each[0].is_packed]
-        packed = iter(await self._services.store.put_small(puts) if puts else ())
-        return [next(packed) if replica.is_packed else await files.pop(0) for replica in self._replicas]
+        return await self._services.store.put_small(puts)
 
     async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
         length, received, last = self.length or 0, 0, False
@@ -131,18 +121,6 @@ class BatchPayload:
             if received > length or (last and received < length):
                 raise BadRequest(f"a batch of {length} bytes came with {received}")
         return pieces
-
-    async def _put_file(
-        self, replica: NewReplica, chunk: SmallChunk, content: Sequence[memoryview]
-    ) -> HeldReplica | DFSError:
-        """A chunk that is too long to be packed."""
-        store, length = self._services.store, chunk.length
-        block = Block(0, length, (chunk.crc, *chunk.more_crcs), tuple(content))
-        try:
-            writing = store.begin(replica.ref, length, length, replica.description, False, replica.is_spare)
-            return await writing.finish([block], length, chunk.sha256)
-        except DFSError as error:
-            return error
 
     def forwarded(self, position: int) -> PutChunks:
         return evolve(self.request, position=position)

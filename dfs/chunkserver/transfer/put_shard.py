@@ -3,7 +3,7 @@
 A shard is stored like a chunk with a single target.  The chunk cannot be committed here, because no server sees all of
 its shards.  So the answer carries a receipt, which the writer shows to metadata.
 
-This server compares the shard's SHA-256, unless the writer has just computed it on the same machine.  The CRCs are
+This server compares the shard's hash, unless the writer has just computed it on the same machine.  The CRCs are
 compared in any case (doc/adr/checksums.md).
 """
 
@@ -13,7 +13,6 @@ from collections.abc import Callable, Sequence
 
 from attrs import evolve
 
-from dfs.chunkserver.files.segment_format import MAX_PACKED
 from dfs.chunkserver.transfer.put import ChunkPayload, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload, NewReplica, description_of, refusal_of
 from dfs.chunkserver.transfer.targets import Quorum
@@ -59,8 +58,7 @@ class ShardPayload(ChunkPayload):
 
 class ShardBatchPayload(BatchPayload):
     """The caller has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of ShardPayload.
-
-    A shard is packed if a copy of its chunk would be, so that segments hold only short files."""
+    """
 
     def __init__(
         self, services: PutServices, request: PutShards, sign: Callable[[Receipt], bytes], is_local: bool
@@ -75,7 +73,7 @@ class ShardBatchPayload(BatchPayload):
         for shard, whole in zip(request.chunks, self._shards.wholes, strict=True):
             label = ShardLabel(scheme.parity, whole.length, whole.sha256, description_of(request, shard, whole.length))
             ref = ChunkRef(shard.file_id, index, shard.generation)
-            replicas.append(NewReplica(ref, label.encode(), whole.length <= MAX_PACKED, is_parity))
+            replicas.append(NewReplica(ref, label.encode(), is_parity))
         return replicas
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunksWritten:

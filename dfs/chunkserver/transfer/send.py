@@ -7,7 +7,6 @@ that buffer (1 MiB) in SLOWEST seconds is given up: a very slow reader cannot ke
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
@@ -15,8 +14,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer, IReactorTime
 from zope.interface import implementer
 
-from dfs.chunkserver.files.reader import READ, Digest
+from dfs.chunkserver.files.reader import READ
 from dfs.chunkserver.transfer.forward import PUT_TIMEOUT
+from dfs.protocol.digests import Digest, is_fast, new_digest
 from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IConnection, IOutgoingStream
 from dfs.protocol.messages import ChunkWritten, PutChunk, PutLabelled
@@ -124,10 +124,12 @@ class Sender:
             wake.callback(None)
 
 
-def copy_request(ref: ChunkRef, length: int, targets: Targets, grant: Grant, said: Description | None) -> PutChunk:
+def copy_request(
+    ref: ChunkRef, length: int, sha256: bytes, targets: Targets, grant: Grant, said: Description | None
+) -> PutChunk:
     """The put by which one server gives a replica to others."""
     fields = ref.file_id, ref.index, ref.generation, length, max(1, length), targets, 0, len(targets), False, grant
-    return PutChunk(*fields) if said is None else PutLabelled(*fields, said)
+    return PutChunk(*fields) if said is None else PutLabelled(*fields, said, is_fast(sha256))
 
 
 async def send_copy(
@@ -144,7 +146,7 @@ async def send_copy(
     :param check: is given the hash of what was sent, and raises DFSError unless the replica may become durable.
     :param sent: is called when only the target's answer is missing.
     """
-    put, length, digest = connection.open_put(request, PUT_TIMEOUT), request.length or 0, hashlib.sha256()
+    put, length, digest = connection.open_put(request, PUT_TIMEOUT), request.length or 0, new_digest(is_fast(sha256))
     try:
         await Sender(clock, source, put, 0, length, digest if check else None).run()
         if check is not None:

@@ -32,7 +32,6 @@ bytes and the CRC-32C.
 
 from __future__ import annotations
 
-import hashlib
 import struct
 from collections.abc import Callable
 
@@ -42,7 +41,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from dfs.chunkserver.files.reader import READ, Digest, WantedRange
+from dfs.chunkserver.files.reader import READ, WantedRange
 from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.handles import ReadHandle
 from dfs.chunkserver.store.index import FIRST, LAST, ListedReplica
@@ -286,12 +285,12 @@ class Scrubber:
         ref = held.ref
         if self._store.index.get(ref) != held:
             return
-        digest, place = hashlib.sha256(), self._store.index.place(ref)
+        place = self._store.index.place(ref)
         cost, self._place = seek_cost(place, self._place), place
         try:
-            reading = await self._store.open_reader(ref, WantedRange(0, held.length, digest, from_disk=True))
+            reading = await self._store.open_reader(ref, WantedRange(0, held.length, is_hashed=True, from_disk=True))
             try:
-                await self._read(ref, reading, digest, cost)
+                await self._read(ref, reading, cost)
             finally:
                 reading.close()
         except (ReplicaCorrupt, ReplicaNotFound):
@@ -302,15 +301,15 @@ class Scrubber:
         finally:
             self._seeks = max(0, self._seeks - max(cost, SEEK))
 
-    async def _read(self, ref: ChunkRef, reading: ReadHandle, digest: Digest, cost: int) -> None:
-        length = reading.footer.length
+    async def _read(self, ref: ChunkRef, reading: ReadHandle, cost: int) -> None:
+        length, digest = reading.footer.length, reading.digest
         for offset in range(0, max(1, length), READ):
             if not self._running:
                 return
             await reading.read(offset, READ, digest)
             await self._pay(min(READ, length - offset) + (0 if offset else cost))
-        if self._running and digest.digest() != reading.footer.sha256:
-            await self._store.damage.look_again(ref, "the bytes on disk do not match the SHA-256 of the footer")
+        if self._running and (digest is None or digest.digest() != reading.footer.sha256):
+            await self._store.damage.look_again(ref, "the bytes on disk do not match the hash in the footer")
 
     async def _pay(self, length: int) -> None:
         """Wait as long as ``length`` bytes take at the present pace, which may change meanwhile."""

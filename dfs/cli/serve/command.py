@@ -26,7 +26,8 @@ from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.sigterm import expect_sigterm
-from dfs.disk.real import RealDisk, memory_file
+from dfs.disk.real import RealDisk
+from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
 from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains

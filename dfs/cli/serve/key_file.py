@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from dfs.disk.real import memory_file
+from dfs.disk.shared_memory import memory_file
 from dfs.protocol.security.keys import key_file_text
 
 

@@ -76,14 +76,13 @@ async def serve(
 
 
 def _announce(urls: list[str], login: str, source: str, is_json: bool, health: Health) -> None:
-    """Only DFS_LOGIN leads here.  A saved login still names the cluster itself, whose chunk servers also own the
-    sockets of short-circuit reads."""
+    """Only DFS_LOGIN leads here.  A saved login still names the cluster itself."""
     state = joined(health.verdict.headline, health.verdict.detail)
     if is_json:
         print_json({"urls": urls, "login": login, "metadata": source, "state": state})
     else:
         print(f"S3       {'  and  '.join(urls)}")
-        print(f"command  export DFS_LOGIN={shlex.quote(login)} DFS_SHORT_CIRCUIT=off")
+        print(f"command  export DFS_LOGIN={shlex.quote(login)}")
         print('keys     eval "$(dfs login --s3)"  (after that line)')
         print(f"console  {urls[0]}/_console/  (`dfs console` signs you in, after that line)")
         print(printable(f"metadata from {source}"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 from weakref import proxy
 
 from attrs import define, evolve, field, frozen
@@ -19,8 +19,7 @@ from dfs.client.context.login import LoginSearch
 from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session, is_dated
-from dfs.client.context.shared_memory import SharedMemories
-from dfs.client.destination import Destination
+from dfs.client.context.shared_memory import SharedMemory
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
@@ -36,7 +35,6 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
-    ChunkInfo,
     ChunkServerInfo,
     GetFile,
     ListFiles,
@@ -47,16 +45,15 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.files import OpenRange
 from dfs.protocol.messages.table import rights_of
-from dfs.protocol.security.credentials import Credential
 from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 
 A = TypeVar("A")
 
-UPLOAD_MEMORY = 96 << 20
+UPLOAD_MEMORY = 128 << 20
 """Bytes that the chunks in flight of all uploads hold together, where nobody said how many these are to be.  That is
-two large chunks at 4+2, so one is coded while the other is sent."""
+two large chunks at 2+2, so one is coded while the other is stored."""
 
 LONG_STREAMS = 4
 """Streams of one client that get large chunks at the same time.  Each holds one while it gathers it."""
@@ -69,21 +66,6 @@ LARGE = 1 << 20
 
 FEW_SERVERS = 8
 HELLO = 0.02  # seconds that a server may need for Hello, besides the round trips
-
-
-class LocalReads(Protocol):
-    """Reads that need no network: :class:`dfs.client.download.short_circuit.ShortCircuit`."""
-
-    async def read(
-        self,
-        cluster: bytes,
-        node: str,
-        file_id: FileId,
-        chunk: ChunkInfo,
-        destination: Destination,
-        ticket: Credential | None = None,
-    ) -> bool:
-        """Whether the whole chunk is written now, verified.  Raises ReplicaCorrupt, and what the destination raises."""
 
 
 @define
@@ -115,8 +97,7 @@ class Context:
     """``patience``: seconds without any progress after which an operation gives up.
     ``idle_timeout``: seconds without progress after which one transfer is given up and another replica tried.
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
-    ``short_circuit``: reads from files of chunk servers on this machine, where that can be.
-    ``local_files``, ``shared_memory``: the short ways to the chunk servers in the process of a leader on this machine.
+    ``local_files``, ``shared_memory``: the short ways to the chunk servers on this machine.
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
     ``shunned``: by chunk server, until when its shards are asked for last.
     ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.
@@ -136,7 +117,6 @@ class Context:
     idle_timeout: float = 10.0
     hedge_after: float = 1.0
     any_member: AnyMember | None = None
-    short_circuit: LocalReads | None = None
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
@@ -148,7 +128,7 @@ class Context:
     decoding_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(DECODING_MEMORY))
     long_streams: Semaphore = field(factory=lambda: Semaphore(LONG_STREAMS))
     local_files: LocalFiles | None = None
-    shared_memory: SharedMemories | None = None
+    shared_memory: SharedMemory | None = None
     coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)

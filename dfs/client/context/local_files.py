@@ -1,24 +1,26 @@
-"""Reads a file of one chunk from the places that the leader on this machine has told (doc/adr/neighbours.md).
+"""Reads replicas from the places that a server on this machine has told (doc/adr/neighbours.md).
 
 A place is only a hint.  The bytes are compared with their committed hash, and after any mismatch, error or delay the
 chunk is read from its servers, which find out whether it has moved or is damaged.
 
-Each disk has a thread of its own, so one that hangs holds up no other.
+Each disk has threads of its own, so one that hangs holds up no other: one for files of one chunk, and one for the rest.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing
+from functools import partial
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
+from dfs.client.destination import Destination, write_to
 from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError, NotFound
-from dfs.disk.interfaces import IDisk, IMachine
+from dfs.disk.interfaces import IDisk, IDiskFile, IMachine
 from dfs.disk.keys import DiskKeys, WrongKey
-from dfs.protocol.digests import matches
+from dfs.protocol.digests import Comparison, matches
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace, SealedKey
 from dfs.runtime.interfaces import ILane, Runtime
 
@@ -26,6 +28,10 @@ _log = Logger()
 
 QUEUED = 32  # reads that wait for one disk; its server takes the others, with several threads
 HELD_OFF = 60.0  # seconds for which a disk is left to its server after an error or a delay
+STEP = 2 << 20  # bytes of a long piece that are read at once
+
+Job = Callable[[IDiskFile, int], bytes | None]
+"""Reads from a file in which a replica begins at this offset."""
 
 
 class LocalFiles:
@@ -44,12 +50,30 @@ class LocalFiles:
         self._held_off: dict[str, float] = {}  # until when
         self._is_closed = False
 
+    def may_read(self, node: str) -> bool:
+        return not self._is_closed and self._held_off.get(node, 0.0) <= self._runtime.reactor.seconds()
+
     async def read(self, places: Sequence[ReplicaPlace], pieces: Sequence[ChunkInfo]) -> list[bytes] | None:
         """The verified bytes of each piece, which is a copy or a shard.  None if they are to be read otherwise."""
-        reactor, disks = self._runtime.reactor, [self._disk(place) for place in places]
-        if None in disks or len(places) != len(pieces):
+        if len(places) != len(pieces):
             return None
-        reads = [self._lane(each[1].node).run(_read, *each) for each in zip(disks, places, pieces, strict=True)]
+        return await self._read_all("read", places, [partial(_read_whole, piece) for piece in pieces])
+
+    async def copy(self, place: ReplicaPlace, piece: ChunkInfo, destination: Destination) -> bool:
+        """Whether all of a piece of any length is written now, and verified.  Raises what the destination raises."""
+        comparison = Comparison(piece.sha256, piece.fast_hash)
+        for start in range(0, piece.length, STEP):
+            step = partial(_read_step, comparison, start, piece.length)
+            if (contents := await self._read_all("copy", [place], [step])) is None:
+                return False
+            await write_to(self._runtime.threads, destination, start, [memoryview(contents[0])])
+        return True
+
+    async def _read_all(self, kind: str, places: Sequence[ReplicaPlace], jobs: Sequence[Job]) -> list[bytes] | None:
+        reactor, disks = self._runtime.reactor, [self._disk(place) for place in places]
+        if None in disks or any(self._lane(kind, place.node).depth >= QUEUED for place in places):
+            return None
+        reads = [self._lane(kind, each[1].node).run(_read, *each) for each in zip(disks, places, jobs, strict=True)]
         outcomes: list[bytes | DiskError | None] = []
         ended: Deferred[None] = Deferred()
         late = reactor.callLater(self._patience, ended.callback, None)
@@ -71,21 +95,19 @@ class LocalFiles:
             return contents
         for at, place in enumerate(places):
             if isinstance(outcomes[at], DiskError) if outcomes else not reads[at].called:
-                self._hold_off(place.node, outcomes[at] if outcomes else "it is slow")
+                self.hold_off(place.node, outcomes[at] if outcomes else "it is slow")
         return None
 
     def _disk(self, place: ReplicaPlace) -> IDisk | None:
         """The file system through which this place can be read now."""
         node = place.node
-        if self._is_closed or self._held_off.get(node, 0.0) > self._runtime.reactor.seconds():
-            return None
-        if node in self._lanes and self._lanes[node].depth >= QUEUED:
+        if not self.may_read(node):
             return None
         if node not in self._disks or self._disks[node][0] != place.key:
             try:
                 self._disks[node] = place.key, self._unlocked(self._machine.disk_of(node), place.key)
             except WrongKey as error:
-                self._hold_off(node, error)
+                self.hold_off(node, error)
                 return None
         return self._disks[node][1]
 
@@ -97,12 +119,12 @@ class LocalFiles:
         unlocked: IDisk = EncryptedDisk(disk, self.disk_keys.unseal(key.purpose, key.sealed), self._runtime.entropy)
         return unlocked
 
-    def _lane(self, node: str) -> ILane:
-        if node not in self._lanes:
-            self._lanes[node] = self._runtime.threads.lane(f"read {node}")
-        return self._lanes[node]
+    def _lane(self, kind: str, node: str) -> ILane:
+        if (name := f"{kind} {node}") not in self._lanes:
+            self._lanes[name] = self._runtime.threads.lane(name)
+        return self._lanes[name]
 
-    def _hold_off(self, node: str, reason: object) -> None:
+    def hold_off(self, node: str, reason: object) -> None:
         _log.debug("{node} is read over its socket for a minute: {reason}", node=node, reason=reason)
         self._held_off[node] = self._runtime.reactor.seconds() + HELD_OFF
 
@@ -117,13 +139,23 @@ def _failed(failure: object) -> None:
     _log.failure("reading a file of this machine failed", failure)  # type: ignore[arg-type]
 
 
-def _read(disk: IDisk, place: ReplicaPlace, piece: ChunkInfo) -> bytes | DiskError | None:
-    """Read and verify a piece of a local file, on the disk's thread.  Returns None if it is missing or differs."""
+def _read(disk: IDisk, place: ReplicaPlace, job: Job) -> bytes | DiskError | None:
+    """Runs on the disk's thread.  Returns None if the replica is missing or differs."""
     try:
         with closing(disk.open(place.path, writable=False)) as file:
-            content = file.pread(piece.length, place.offset)
+            return job(file, place.offset)
     except NotFound:
         return None
     except DiskError as error:
         return error
+
+
+def _read_whole(piece: ChunkInfo, file: IDiskFile, offset: int) -> bytes | None:
+    content = file.pread(piece.length, offset)
     return content if matches(content, piece.sha256, piece.fast_hash) else None
+
+
+def _read_step(comparison: Comparison, start: int, length: int, file: IDiskFile, offset: int) -> bytes | None:
+    content = file.pread(wanted := min(STEP, length - start), offset + start)
+    comparison.update(content)
+    return content if len(content) == wanted and (start + wanted < length or comparison.matches()) else None

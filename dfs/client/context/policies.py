@@ -17,7 +17,10 @@ NONE = FolderPolicy("", None)
 
 
 class Policies:
-    """The policies of the folders that a client writes to."""
+    """The policies of the folders that a client writes to.
+
+    :ivar fast_shards: as in the latest answer.
+    """
 
     def __init__(
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
@@ -25,6 +28,7 @@ class Policies:
         self._seconds, self._ask = seconds, ask
         self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
+        self.fast_shards = False
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
@@ -54,6 +58,7 @@ class Policies:
         until, answer = self._known.get(folder, (-1.0, NONE))
         if until < self._seconds():
             answer = await self._ask(GetPolicy(folder), FolderPolicy)
+            self.fast_shards = answer.fast_shards
             if len(self._known) >= MOST:
                 self.forget()
             self._known[folder] = self._seconds() + FRESH, answer

@@ -1,90 +1,119 @@
-"""The memory in which a client leaves its batches for the chunk servers of its machine (doc/adr/neighbours.md).
+"""The one memory from which the chunk servers of its machine store a client's uploads (doc/adr/neighbours.md).
 
-Each batch has a memory of its own while it is under way.  New pages cost as much as the copy, so a memory is kept for
-the next batch until the client is idle.
+Each chunk has a slot in it while it is under way.  New pages cost as much as a copy, so the memory is kept until the
+client is idle.  After a put that did not succeed, a disk may still be written from its slot.  So that memory gives out
+no more slots, and ends with the last one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from bisect import bisect
+from typing import Any
 
+from attrs import define
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IMachine, ISharedMemory
 
-T = TypeVar("T")
 _log = Logger()
 
-MOST = 8  # memories
-LONGEST = 9 << 20  # bytes of one, which holds the longest batch at 2+2
+PAGE = 4096
+SPARE = 8 << 20  # bytes for the slots of small files, for which a gateway counts twice their length anyway
 IDLE = 5.0  # seconds after which unused memory goes back to the system
-HELD_OFF = 60.0  # seconds for which sockets are used after a batch was not stored from shared memory
+HELD_OFF = 60.0  # seconds for which sockets are used after the servers did not store from shared memory
 
 
-class SharedMemories:
-    def __init__(self, reactor: Any, machine: IMachine) -> None:
+def pages(length: int) -> int:
+    """``length`` rounded up to whole pages."""
+    return -(-length // PAGE) * PAGE
+
+
+@define(eq=False)
+class Slot:
+    """``view`` lies at ``offset`` of the memory with this ``address``."""
+
+    address: str
+    offset: int
+    view: memoryview
+
+
+class SharedMemory:
+    """:ivar size: the bytes that the chunks in flight hold at most.
+    :ivar is_offered: the leader's latest answer said that the chunk servers are beside it.
+    """
+
+    def __init__(self, reactor: Any, machine: IMachine, size: int) -> None:
+        self.size, self.is_offered = size, False
         self._reactor, self._machine = reactor, machine
-        self._free: list[ISharedMemory] = []
+        self._memory: ISharedMemory | None = None
+        self._gaps: list[tuple[int, int]] = []  # start and end of what is free, in order
         self._in_use = 0
-        self._held_off = 0.0  # until when
+        self._is_spoiled = self._is_closed = False
+        self._held_off = self._used = 0.0  # until when, and when last
         self._idle: IDelayedCall | None = None
-        self._is_closed = False
 
     @property
     def is_usable(self) -> bool:
-        return not self._is_closed and self._reactor.seconds() >= self._held_off
+        return self.is_offered and not self._is_closed and self._reactor.seconds() >= self._held_off
 
-    async def offer(self, pieces: Sequence[memoryview], put: Callable[[str], Awaitable[Sequence[T]]]) -> Sequence[T]:
-        """Call ``put`` with the address of a memory that has these bytes.  Its outcomes, or none if the batch is to go
-        over sockets."""
-        if self._in_use >= MOST or sum(map(len, pieces)) > LONGEST or (memory := self._filled(pieces)) is None:
-            return ()
-        self._in_use += 1
-        try:
-            outcomes = await put(memory.address)
-        except Exception:
-            self._give_back(memory)
-            raise
-        self._give_back(memory)
-        if not outcomes:
-            self._hold_off("the servers did not store a batch from it")
-        return outcomes
-
-    def _filled(self, pieces: Sequence[memoryview]) -> ISharedMemory | None:
-        memory = None
-        try:
-            memory = self._free.pop() if self._free else self._machine.share_memory()
-            memory.write(pieces)
-        except DiskError as error:
-            if memory is not None:
-                memory.close()
-            self._hold_off(error.reason)
+    def take(self, length: int) -> Slot | None:
+        """A slot, or None if the chunk has to go over sockets.  Short slots lie at the end, so they split no gap that a
+        long one needs."""
+        if not self.is_usable or self._is_spoiled or (memory := self._memory or self._open()) is None:
             return None
-        return memory
+        length = pages(length)
+        fitting = [at for at, (start, end) in enumerate(self._gaps) if end - start >= length]
+        if not fitting:
+            return None
+        start, end = self._gaps[at := fitting[0 if length > SPARE else -1]]
+        offset, rest = (start, (start + length, end)) if length > SPARE else (end - length, (start, end - length))
+        self._gaps[at : at + 1] = [rest] if rest[0] < rest[1] else []
+        self._in_use += 1
+        return Slot(memory.address, offset, memory.view[offset : offset + length])
 
-    def _hold_off(self, reason: str) -> None:
+    def give_back(self, slot: Slot, is_done: bool) -> None:
+        """:param is_done: no thread and no server uses it any more."""
+        self._in_use, self._used = self._in_use - 1, self._reactor.seconds()
+        self._is_spoiled |= not is_done
+        start, end = slot.offset, slot.offset + len(slot.view)
+        first = last = bisect(self._gaps, (start, end))
+        if first and self._gaps[first - 1][1] == start:
+            first, start = first - 1, self._gaps[first - 1][0]
+        if last < len(self._gaps) and self._gaps[last][0] == end:
+            last, end = last + 1, self._gaps[last][1]
+        self._gaps[first:last] = [(start, end)]
+        if not self._in_use and (self._is_spoiled or self._is_closed):
+            self._release()
+
+    def hold_off(self, reason: str) -> None:
         _log.debug("shared memory is not used for a minute: {reason}", reason=reason)
         self._held_off = self._reactor.seconds() + HELD_OFF
 
-    def _give_back(self, memory: ISharedMemory) -> None:
-        self._in_use -= 1
-        self._free.append(memory)
-        if self._is_closed:
-            self._release()
-        elif self._idle is not None and self._idle.active():
-            self._idle.reset(IDLE)
+    def _open(self) -> ISharedMemory | None:
+        try:
+            self._memory = self._machine.share_memory(size := pages(self.size) + SPARE)
+        except DiskError as error:
+            self.hold_off(error.reason)
+            return None
+        self._gaps, self._idle = [(0, size)], self._reactor.callLater(IDLE, self._release_if_idle)
+        return self._memory
+
+    def _release_if_idle(self) -> None:
+        left = IDLE if self._in_use else self._used + IDLE - self._reactor.seconds()
+        if left > 0.001:
+            self._idle = self._reactor.callLater(left, self._release_if_idle)
         else:
-            self._idle = self._reactor.callLater(IDLE, self._release)
+            self._release()
 
     def _release(self) -> None:
-        while self._free:
-            self._free.pop().close()
+        if self._idle is not None and self._idle.active():
+            self._idle.cancel()
+        if self._memory is not None:
+            self._memory.close()
+        self._memory, self._is_spoiled = None, False
 
     def close(self) -> None:
         self._is_closed = True
-        if self._idle is not None and self._idle.active():
-            self._idle.cancel()
         self._release()

@@ -5,7 +5,7 @@
 - :mod:`~dfs.client.download.read`: one chunk into its destination; every reader passes here;
 - :mod:`~dfs.client.download.shards`: one coded chunk from its shards;
 - :mod:`~dfs.client.download.fetch`: one chunk from whichever replica gives it soundly: from a file of this machine
-  (:mod:`~dfs.client.download.short_circuit`), or from the server that answers first
+  (:mod:`~dfs.client.context.local_files`), or from the server that answers first
   (:mod:`~dfs.client.download.replicas`, :mod:`~dfs.client.download.receive`).
 """
 

@@ -11,12 +11,14 @@ hint.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from functools import partial
 
 from attrs import define, field
+from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import every
+from dfs.client.concurrency import cancellable, every, unless_late
 from dfs.client.context import Context
 from dfs.client.context.context import LARGE
 from dfs.client.destination import Destination
@@ -28,10 +30,11 @@ from dfs.protocol.errors import (
     DFSError,
     ReplicaCorrupt,
 )
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
-from dfs.protocol.messages import Replica, ReportCorrupt
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, SHARED_LEVEL
+from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorrupt
 from dfs.protocol.values import NodeState
 
+BESIDE = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
 LOOK = 1.0  # seconds between looks at the pace of a read
 SOONER = 4  # another replica must promise the whole so many times sooner than this one the rest
 
@@ -64,13 +67,14 @@ class Fetch:
     async def run(self, destination: Destination) -> bool:
         """Whether the range is written now.  Raises LocalFileError."""
         replicas = self._wanted.chunk.replicas
-        if await self._short_circuit(replicas, destination):
-            self.local = self._wanted.length
-            return True
         if self._wanted.length >= LARGE and len(replicas) > 1:
             alive = {each.address: each.node for each in replicas if each.state is NodeState.ALIVE}
             await self._context.find_nearest(alive)
         remaining = self._ordered(replicas)
+        if remaining and await self._short_circuit(remaining, destination):
+            self.local = self._wanted.length
+            self._moved()
+            return True
         while remaining:
             with self._context.read_rates.reading(remaining[0].node):
                 if await self._attempt(remaining, destination):
@@ -79,22 +83,36 @@ class Fetch:
             remaining.sort(key=lambda each: rank[each.node])
         return False
 
-    async def _short_circuit(self, replicas: tuple[Replica, ...], destination: Destination) -> bool:
-        """Whether a chunk server on this machine passed its file, and the whole chunk came from it."""
-        wanted, short_circuit = self._wanted, self._context.short_circuit
-        if short_circuit is None or not wanted.whole or wanted.length <= MAX_SMALL:  # the small ones are packed
+    async def _short_circuit(self, replicas: list[Replica], destination: Destination) -> bool:
+        """Whether the whole chunk came from the file of a chunk server on this machine."""
+        context, wanted, files = self._context, self._wanted, self._context.local_files
+        if files is None or not wanted.whole or wanted.length <= MAX_SMALL or context.is_proof:
             return False
-        if self._context.is_proof:
+        paths, reactor = context.pool.paths, context.runtime.reactor
+        candidates = [each for each in replicas if files.may_read(each.node) and not paths.is_silent(each.address)]
+        replica = min(candidates, key=lambda each: paths.round_trip(each.address), default=None)
+        if replica is None or BESIDE < paths.round_trip(replica.address) < math.inf:
             return False
-        ticket = None if wanted.chunk.grant is None else await self._context.pool.ticket()
-        for replica in self._ordered(replicas):
+        with context.read_rates.reading(replica.node):
             try:
-                cluster, node = self._context.caller.cluster, replica.node
-                if await short_circuit.read(cluster, node, wanted.file_id, wanted.chunk, destination, ticket):
-                    return True
-            except ReplicaCorrupt as error:
-                self._note(replica.node, error)
-        return False
+                place = await unless_late(reactor, context.hedge_after, Deferred.fromCoroutine(self._locate(replica)))
+            except DFSError:
+                return False  # the read over its socket meets the error too
+            if place is None:
+                files.hold_off(replica.node, "it did not tell a place")
+            return place is not None and await files.copy(place, wanted.chunk, destination)
+
+    async def _locate(self, replica: Replica) -> ReplicaPlace | None:
+        context, chunk = self._context, self._wanted.chunk
+        connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
+        try:
+            if connection.peer.level < SHARED_LEVEL:
+                return None
+            request = LocateChunk(self._wanted.file_id, chunk.index, chunk.generation, chunk.grant)
+            answer = await cancellable(connection.call(request, context.idle_timeout))
+        finally:
+            context.pool.release(connection)
+        return answer if isinstance(answer, ReplicaPlace) else None
 
     def _ordered(self, replicas: tuple[Replica, ...]) -> list[Replica]:
         context = self._context

@@ -6,26 +6,26 @@ is decoded.  If one fails or is silent, other shards stand in for it:
 - A whole chunk is decoded from k whole shards, and compared with its committed SHA-256.
 - A range is decoded from the same range of k shards, WINDOW bytes at a time.  Each of them has the recorded hash in its
   footer, and its bytes are compared with their CRCs.  The result must give the parity again
-  (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the SHA-256 of its shard.
+  (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the hash of its shard.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import CancelledError, Deferred, DeferredList
+from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client.concurrency import after, at_most, cancel_all, cancellable, gather
 from dfs.client.context import Context
-from dfs.client.destination import Destination, PieceDestination
+from dfs.client.destination import Destination, PieceDestination, write_to
 from dfs.client.download.fetch import Fetch, Tries
 from dfs.client.download.replicas import RANK, ChunkRange, ranks
 from dfs.client.errors import ChunkUnreadable
 from dfs.codec import erasure
+from dfs.protocol.digests import has_hash
 from dfs.protocol.messages import ChunkInfo, Replica, Stripe
 from dfs.protocol.values import BLOCK, PIECE, NodeState
 
@@ -119,7 +119,7 @@ class ShardFetch:
                 return None
             pieces += made
         is_whole = end - start == self._length
-        if is_whole and await threads.run(erasure.sha256_of, pieces) != self._stripe.shards[position].sha256:
+        if is_whole and not await threads.run(has_hash, pieces, self._stripe.shards[position].sha256):
             raise _wrong(self._wanted)
         return pieces
 
@@ -191,20 +191,7 @@ class ShardFetch:
         return pieces
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:
-        """Write pieces to the destination.  Nothing is written after this returns, even if it is cancelled."""
-        if isinstance(destination, PieceDestination):  # it copies nothing
-            destination.write(offset, pieces)
-            return True
-        writing = self._context.runtime.threads.run(destination.write, offset, pieces)
-        try:
-            await after(writing)
-        except CancelledError:
-            while not writing.called:
-                with suppress(CancelledError):  # whoever gives us up twice must wait, too
-                    await after(writing)
-            await DeferredList([writing], consumeErrors=True)
-            raise
-        await cancellable(writing)  # Twisted cannot await a failed Deferred from within its own callbacks
+        await write_to(self._context.runtime.threads, destination, offset, pieces)
         return True
 
 

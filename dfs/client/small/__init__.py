@@ -4,6 +4,5 @@
 - :mod:`~dfs.client.small.requests`: the requests that they share, gathered by :mod:`~dfs.client.small.coalesce`;
 - :mod:`~dfs.client.small.batch`: one batch to one server;
 - :mod:`~dfs.client.small.shards`: the shards of a batch of coded files, to all of their servers;
-- :mod:`~dfs.client.small.shared`: a batch that goes through shared memory instead;
 - :mod:`~dfs.client.small.write_files`: writes many downloaded files with one call on a thread.
 """

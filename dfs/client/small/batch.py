@@ -12,8 +12,7 @@ from dfs.protocol.errors import InternalError
 from dfs.protocol.interfaces import Block, IConnection
 from dfs.protocol.messages import ChunkOutcome, ChunksWritten, PutChunks
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.security.labels import label_evidence
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, Target
+from dfs.protocol.values import FileId, Generation, Target
 
 Outcome = TypeVar("Outcome")
 
@@ -22,30 +21,23 @@ Outcome = TypeVar("Outcome")
 class BatchPlacement:
     """Where a batch of uploads puts its chunks."""
 
-    lease_ms: int
     targets: tuple[Target, ...]
     quorum: int
     expires_ms: int
     chunk_size: int
     replication: int
     scheme: Scheme | None = None  # if the targets are for shards
-    takes_shared: bool = False  # see UploadsGranted
 
 
 @record
 class BegunUpload:
-    """An upload that was granted: of epoch 1; ``generation`` is 0 where it has no bytes."""
+    """An upload that was granted a reserved id."""
 
     file_id: FileId
     generation: Generation
     mac: bytes
     placement: BatchPlacement
     note: str = ""  # stands before the name in its label
-
-    def grant(self, name: str, size: int) -> Grant:
-        """The grant for putting this upload's chunk outside a batch."""
-        evidence = label_evidence(Label(self.note + name, size, self.placement.chunk_size, self.placement.replication))
-        return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
 
 
 async def put_batch(

@@ -1,4 +1,4 @@
-"""The requests that files share: creates, puts, commits, opens and gets of many small ones in one, deletes of any.
+"""The requests that files share: ids, puts, opens and gets of many small ones in one, deletes of any.
 
 A batch that is asked for again, for its answer was lost, is the same operation, so it takes effect once.  Each part has
 its own outcome; one that advises to try again is tried again in a later batch, until patience ends.
@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 from weakref import proxy
 
 from twisted.internet.defer import Deferred
@@ -24,7 +23,6 @@ from dfs.client.errors import Unavailable
 from dfs.client.small.batch import BatchPlacement, BegunUpload, as_many, put_batch
 from dfs.client.small.coalesce import WAITING, Coalescer
 from dfs.client.small.shards import CodedPut, put_shards
-from dfs.client.small.shared import SharedPut, put_shared
 from dfs.codec.record import record
 from dfs.protocol import errors
 from dfs.protocol.blocks import cut_blocks
@@ -46,28 +44,26 @@ from dfs.protocol.messages import (
     ChunkOutcome,
     ChunksHead,
     CodedUpload,
-    CommitFiles,
     CommitShards,
-    CreateUploads,
     DeleteFiles,
     FileInfo,
-    FilesCommitted,
     FilesDeleted,
     FilesOpened,
+    FilesStored,
     FinishCodedUploads,
-    FinishedUpload,
     FinishOutcome,
     GetChunks,
     GetFile,
     NewUpload,
     OpenedFile,
     OpenFiles,
-    Operation,
     PutChunks,
     Refusal,
     Replica,
     ReserveUploads,
+    SharedChunk,
     SmallChunk,
+    StoreFiles,
     UploadsFinished,
     UploadsGranted,
     WantedChunk,
@@ -75,16 +71,13 @@ from dfs.protocol.messages import (
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import length_of
 
-Part = TypeVar("Part")
-Outcome = TypeVar("Outcome")
-
 ASKED_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""
 
 PUTS_AT_ONCE = 8
 CODED_AT_ONCE = WAITING
-"""Batches of shards do not queue, because each that names a hanging disk would hold up those behind it for seconds.
-The memory for uploads bounds them."""
+"""Batches of shards and from shared memory do not queue, because each that names a hanging disk would hold up those
+behind it for seconds.  The memory for uploads bounds them."""
 GETS_AT_ONCE = 8  # for each server
 RANKED_FOR = 0.25  # seconds
 
@@ -97,6 +90,15 @@ class SmallUpload:
     chunk_size: int
     replication: int
     scheme: Scheme | None = None
+
+
+@record
+class SharedFile:
+    """A file whose chunk lies in the shared memory with this address.  An empty one needs none."""
+
+    file: SmallUpload
+    memory: str
+    chunk: SharedChunk
 
 
 @record
@@ -135,9 +137,6 @@ class SharedRequests:
         self.context = context
         self._ranked: tuple[tuple[Replica, ...], float, list[Replica]] = ((), 0.0, [])
         reactor, cls, weak = context.runtime.reactor, type(self), proxy(self)
-        self._creates: Coalescer[SmallUpload, BegunUpload | Refusal] = Coalescer(
-            reactor, partial(cls._send_creates, weak), _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
-        )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
             reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
             ahead=lambda: weak._under_way,
@@ -159,13 +158,11 @@ class SharedRequests:
         self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
             reactor, partial(cls._send_finishes, weak), lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
         )
-        self._shared_puts: Coalescer[SharedPut, FinishOutcome | None] = Coalescer(
-            reactor, partial(put_shared, context), lambda part: part.begun.placement, _shared_bytes, MAX_TOGETHER,
-            ASKED_BYTES, CODED_AT_ONCE,
+        self._stores: Coalescer[SharedFile, tuple[int, FilesStored]] = Coalescer(
+            reactor, partial(cls._send_stores, weak), lambda part: (_kind(part.file), part.memory), _shared_bytes,
+            MAX_TOGETHER, ASKED_BYTES, CODED_AT_ONCE, ahead=lambda: 2 * weak._storing,
         )  # fmt: skip
-        self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
-            reactor, partial(cls._send_commits, weak), lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
-        )
+        self._storing = 0  # files
         self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
             lambda: Coalescer(
                 reactor, partial(cls._send_gets, weak), lambda part: None, lambda part: part.length, MAX_TOGETHER,
@@ -182,12 +179,12 @@ class SharedRequests:
     # ---- what one file asks for
 
     def reserve(self, file: SmallUpload) -> Deferred[BegunUpload | None]:
-        """Begin an upload without a log entry; None where :meth:`create` has to."""
+        """Begin an upload without a log entry; None if it has to go as a stream."""
         return self._reserves.add(file)
 
-    async def create(self, file: SmallUpload) -> BegunUpload:
-        """Begin an upload.  Raises FileExists and all that metadata may say."""
-        return await self._until_done(self._creates, file)
+    def store(self, file: SharedFile) -> Deferred[tuple[int, FilesStored]]:
+        """Store and commit a file with one request.  Gives its id or 0, and the answer to its batch."""
+        return self._stores.add(file)
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
@@ -209,19 +206,6 @@ class SharedRequests:
             outcome = await self._finishes.add(CodedUpload(name, commit))
         return _has_name(outcome)
 
-    async def put_shared(self, file: SharedPut) -> bool | None:
-        """
-        Try once to store a file through shared memory.  Returns whether it has its name.  None if the file has to go
-        over sockets, under the same id.
-        """
-        self._under_way += 1
-        try:
-            outcome = await self._shared_puts.add(file)
-        finally:
-            self._under_way -= 1
-            self._reserves.look()
-        return None if outcome is None else _has_name(outcome)
-
     @contextmanager
     def under_way(self) -> Iterator[None]:
         """Meanwhile a file is being coded or put.  The more there are, the more files gather for the next ids."""
@@ -232,18 +216,10 @@ class SharedRequests:
             self._under_way -= 1
             self._reserves.look()
 
-    async def commit(self, file: FinishedUpload) -> None:
-        """Make a name appear.  Raises FileExists and all that metadata may say."""
-        await self._until_done(self._commits, file)
-
     async def delete(self, file: GetFile) -> FileInfo:
         """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers."""
-        return await self._until_done(self._deletes, file)
-
-    async def _until_done(self, requests: Coalescer[Part, Outcome | Refusal], part: Part) -> Outcome:
-        """The outcome of a part that is not refused, or not for good."""
         patience = Patience(self.context)
-        while isinstance(outcome := await requests.add(part), Refusal):
+        while isinstance(outcome := await self._deletes.add(file), Refusal):
             error = error_of(outcome)
             if error.advice is Advice.FAIL:
                 raise error
@@ -293,24 +269,29 @@ class SharedRequests:
 
     # ---- what goes over the wire
 
-    async def _send_creates(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | Refusal]:
-        first, uploads = parts[0], tuple(part.upload for part in parts)
-
-        def request(operation: Operation) -> CreateUploads:
-            return CreateUploads(operation, first.chunk_size, first.replication, uploads)
-
-        answer = await self.context.mutate(request, UploadsGranted)
-        granted = _granted(answer, parts)
-        return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
-
     async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | None]:
         request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), parts[0].scheme)
-        return _granted(await self.context.ask(request, UploadsGranted), parts)
+        answer = await self.context.ask(request, UploadsGranted)
+        if self.context.shared_memory is not None and answer.targets:
+            self.context.shared_memory.is_offered = answer.is_beside
+        return _granted(answer, parts)
 
-    async def _send_commits(self, parts: Sequence[FinishedUpload]) -> Sequence[Refusal | None]:
-        files = tuple(parts)
-        answer = await self.context.mutate(lambda operation: CommitFiles(operation, files), FilesCommitted)
-        return [outcome.refusal for outcome in as_many(answer.outcomes, parts)]
+    async def _send_stores(self, parts: Sequence[SharedFile]) -> Sequence[tuple[int, FilesStored]]:
+        first, memory, shared = parts[0].file, parts[0].memory, self.context.shared_memory
+        if memory and not (shared and shared.is_usable):  # a disk hangs, as a batch before has found
+            return [(0, FilesStored((), 0))] * len(parts)
+        uploads, chunks = tuple([part.file.upload for part in parts]), tuple([part.chunk for part in parts])
+        self._storing += len(parts)
+        try:
+            answer = await self.context.mutate(
+                lambda operation: StoreFiles(operation, *_shape(first), uploads, first.scheme, memory, chunks),
+                FilesStored, repeatable=False,
+            )  # fmt: skip
+        finally:
+            self._storing -= len(parts)
+        if answer.has_failed and shared is not None:
+            shared.hold_off("the servers did not store a batch from it")
+        return [(file_id, answer) for file_id in as_many(answer.ids, parts)]
 
     async def _send_deletes(self, parts: Sequence[GetFile]) -> Sequence[FileInfo | Refusal]:
         files = tuple(parts)
@@ -452,10 +433,7 @@ def _reserved_bytes(part: SmallUpload) -> int:
 def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[BegunUpload | None]:
     if answer.scheme not in (None, parts[0].scheme):
         raise InternalError(f"metadata granted shards of {answer.scheme}, which were not offered")
-    placement = BatchPlacement(
-        answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]), answer.scheme,
-        answer.takes_shared,
-    )  # fmt: skip
+    placement = BatchPlacement(answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]), answer.scheme)
     granted = [outcome.granted for outcome in as_many(answer.outcomes, parts)]
     return [
         BegunUpload(each.file_id, each.generation, each.mac, placement, each.note) if each else None for each in granted
@@ -470,9 +448,10 @@ def _coded_bytes(part: CodedUpload) -> int:
     return 80 * (1 + len(part.commit.receipts)) + 4 * len(part.name)
 
 
-def _shared_bytes(part: SharedPut) -> int:
+def _shared_bytes(part: SharedFile) -> int:
     """The weight of a file in a batch: its bytes in the request or its share of the content, whichever is more."""
-    return max(64 + 56 * len(part.pieces) + 4 * len(part.name), -(-part.whole.length * ASKED_BYTES // MAX_MEDIUM))
+    share = -(-part.chunk.length * ASKED_BYTES // MAX_MEDIUM)
+    return max(share, _upload_bytes(part.file) + 80 * (1 + len(part.chunk.pieces)))
 
 
 def _name_bytes(part: GetFile) -> int:

@@ -10,50 +10,46 @@ from zope.interface import implementer
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Cancelled, DFSError, Disconnected
 from dfs.protocol.interfaces import Block, IPut
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Target, file_digest
+from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.values import FileId, Grant, GrantKind, file_digest
 
 if TYPE_CHECKING:
     from dfs.client.test.fake_servers import FakeConnection
     from dfs.client.test.fakes import FakeMetadata
 
 
+OPERATION = m.Operation(bytes(16), 1, 1)
+
+
 def refusal_of(error: DFSError) -> m.Refusal:
     return m.Refusal(error.code, error.message, error.hint)
 
 
-def create_uploads(metadata: FakeMetadata, request: m.CreateUploads) -> m.UploadsGranted:
-    """``part_faults`` of the metadata: names whose next part is refused."""
-    outcomes = []
-    targets: tuple[Target, ...] = ()
+def _begun(metadata: FakeMetadata, request: m.ReserveUploads | m.StoreFiles) -> list[m.UploadGranted | None]:
+    begun: list[m.UploadGranted | None] = []
     for part in request.uploads:
-        count = 1 if part.size else 0
-        asked = m.CreateUpload(
-            request.operation, part.name, part.size, request.chunk_size, request.replication, count, part.replaces
-        )
+        shape = request.chunk_size, request.replication, min(1, part.size), part.replaces
         try:
-            if metadata.part_faults.get(part.name):
-                raise metadata.part_faults[part.name].pop(0)
-            granted = metadata._CreateUpload(asked)
-        except DFSError as error:
-            outcomes.append(m.UploadOutcome(None, refusal_of(error)))
-            continue
-        generation = granted.placements[0].generation if count else Generation(0)
-        targets = granted.placements[0].targets if count else targets
-        outcomes.append(m.UploadOutcome(m.GrantedUpload(granted.file_id, generation, bytes(32)), None))
-    return m.UploadsGranted(60_000, targets, 2, 10**12, tuple(outcomes))
+            begun.append(metadata._CreateUpload(m.CreateUpload(OPERATION, part.name, part.size, *shape)))
+        except DFSError:
+            begun.append(None)
+    return begun
 
 
-def commit_files(metadata: FakeMetadata, request: m.CommitFiles) -> m.FilesCommitted:
-    outcomes = []
-    for part in request.files:
-        asked = m.CommitFile(request.operation, part.file_id, part.epoch, part.size, part.count, part.digest)
-        try:
-            metadata._CommitFile(asked)
-        except DFSError as error:
-            outcomes.append(m.CommitRefusal(refusal_of(error)))
-        else:
-            outcomes.append(m.CommitRefusal(None))
-    return m.FilesCommitted(tuple(outcomes))
+def reserve_uploads(metadata: FakeMetadata, request: m.ReserveUploads) -> m.UploadsGranted:
+    """Each id is an upload at once.  Medium files get none; dfs.simulation.scenarios.small_files has those."""
+    begun = _begun(metadata, request) if request.uploads[0].size <= MAX_SMALL else [None] * len(request.uploads)
+    granted = [each and m.GrantedUpload(each.file_id, each.placements[0].generation, bytes(32)) for each in begun]
+    targets = next((each.placements[0].targets for each in begun if each), ())
+    return m.UploadsGranted(60_000, targets, 2, 10**12, tuple(m.UploadOutcome(each, None) for each in granted))
+
+
+def store_files(metadata: FakeMetadata, request: m.StoreFiles) -> m.FilesStored:
+    """They are empty."""
+    ids = tuple(each.file_id if each else 0 for each in _begun(metadata, request))
+    for file_id in filter(None, ids):
+        metadata._CommitFile(m.CommitFile(OPERATION, file_id, 1, 0, 0, file_digest(b"")))
+    return m.FilesStored(ids, 0)
 
 
 def delete_files(metadata: FakeMetadata, request: m.DeleteFiles) -> m.FilesDeleted:
@@ -128,9 +124,8 @@ class FakePutMany:
         metadata = self._connection.server.cluster.metadata
         if not metadata.finishes:
             return False
-        operation, digest = m.Operation(bytes(16), 1, 1), file_digest(sha256)
         try:
-            metadata._CommitFile(m.CommitFile(operation, chunk.file_id, 1, chunk.length, 1, digest))
+            metadata._CommitFile(m.CommitFile(OPERATION, chunk.file_id, 1, chunk.length, 1, file_digest(sha256)))
         except DFSError:
             return False
         return True

@@ -16,7 +16,7 @@ from dfs.client.api import Client
 from dfs.client.context import Context
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.session import Session
-from dfs.client.test.fake_batches import commit_files, create_uploads, delete_files, open_files
+from dfs.client.test.fake_batches import delete_files, open_files, reserve_uploads, store_files
 from dfs.client.test.fake_listing import page_of
 from dfs.client.test.fake_servers import FakePool, FakeServer, FakeStream
 from dfs.protocol import messages as m
@@ -70,7 +70,6 @@ class FakeMetadata:
     """A leader that answers at once.
 
     :ivar faults: errors that the next requests of a kind get instead of being executed.
-    :ivar part_faults: the same for the parts of a CreateUploads, by name.
     :ivar finishes: the commit of a small file's chunk commits the file.
     :ivar lost: kinds whose next request is executed, and answered with Disconnected.
     :ivar silent: kinds that are never answered.
@@ -82,7 +81,6 @@ class FakeMetadata:
         self.is_far = False
         self.files: dict[int, FakeUpload] = {}
         self.faults: dict[type, list[DFSError]] = {}
-        self.part_faults: dict[str, list[DFSError]] = {}
         self.lost: list[type] = []
         self.finishes = True
         self.silent: set[type] = set()
@@ -166,14 +164,15 @@ class FakeMetadata:
         return [file_id for file_id, file in self.files.items() if file.info is not None and file.info.name == name]
 
     def _ReserveUploads(self, request: m.ReserveUploads) -> m.UploadsGranted:
-        """It has no reserved ids; dfs.simulation.scenarios.small_files tests those."""
-        return m.UploadsGranted(60_000, (), 2, 0, (m.UploadOutcome(None, None),) * len(request.uploads))
+        return reserve_uploads(self, request)
 
-    def _CreateUploads(self, request: m.CreateUploads) -> m.UploadsGranted:
-        return create_uploads(self, request)
+    def _AbortReserved(self, request: m.AbortReserved) -> m.ReservedAborted:
+        if in_time := not self.files[request.file_id].chunks:
+            del self.files[request.file_id]
+        return m.ReservedAborted(in_time)
 
-    def _CommitFiles(self, request: m.CommitFiles) -> m.FilesCommitted:
-        return commit_files(self, request)
+    def _StoreFiles(self, request: m.StoreFiles) -> m.FilesStored:
+        return store_files(self, request)
 
     def _DeleteFiles(self, request: m.DeleteFiles) -> m.FilesDeleted:
         return delete_files(self, request)

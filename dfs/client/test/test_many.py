@@ -81,7 +81,7 @@ class UploadManyTests(ManyCase):
             {name: (len(data), False, None) for name, data in FILES.items()},
         )
         self.assertEqual(len(self.ended), len(FILES))
-        self.assertLess(len(self.metadata.of(m.CreateUploads)), len(FILES) / 4)
+        self.assertLess(len(self.metadata.of(m.ReserveUploads)), len(FILES) / 4)
         self.assertEqual(self.errors(self.download()), {})
         self.assertEqual(self.differing(), [])
 
@@ -146,7 +146,7 @@ class UploadManyTests(ManyCase):
         self.patch(disk, "open", open_late)
         errors = self.errors(self.upload())
         self.assertEqual({name: type(error) for name, error in errors.items()}, {"many/7": LocalFileChanged})
-        created = [part.name for request in self.metadata.of(m.CreateUploads) for part in request.uploads]
+        created = [part.name for request in self.metadata.of(m.ReserveUploads) for part in request.uploads]
         self.assertNotIn("tree/many/7", created)
 
     def test_again(self) -> None:
@@ -158,7 +158,7 @@ class UploadManyTests(ManyCase):
         ended = self.upload(skip_same=True)
         self.assertEqual({name for name, end in ended.items() if end.skipped}, {"a", "big"})
         self.assertEqual(list(self.errors(ended)), ["many/3"])
-        created = [part.name for request in self.metadata.of(m.CreateUploads) for part in request.uploads]
+        created = [part.name for request in self.metadata.of(m.ReserveUploads) for part in request.uploads]
         self.assertNotIn("tree/a", created)
 
     def test_two_at_once(self) -> None:
@@ -184,7 +184,7 @@ class UploadManyTests(ManyCase):
 
     def test_cluster_is_gone(self) -> None:
         """When the cluster does not answer any more the run ends, not each file after its own patience."""
-        self.metadata.faults = {m.CreateUploads: [Unavailable("nobody leads")] * 1000}
+        self.metadata.faults = {m.ReserveUploads: [Unavailable("nobody leads")] * 1000}
         self.assertRaises(Unavailable, self.upload)
         self.assertLess(len(self.ended), len(FILES))
 

@@ -211,10 +211,10 @@ def _stored_samples(body: FileBody) -> int:
     return sum(not ZEROS.startswith(body.read(at, min(BLOCK, body.length - at))) for at in starts)
 
 
-async def abort_upload(context: Context, granted: UploadGranted) -> None:
+async def abort_upload(context: Context, file_id: FileId, epoch: int) -> None:
     """Abort an upload, so that its chunks are collected now.  If this fails, they are collected when it expires."""
     with context.session.operation() as operation:
-        request = AbortUpload(operation, granted.file_id, granted.epoch)
+        request = AbortUpload(operation, file_id, epoch)
         telling = context.caller.call(request, GIVING_UP, patience=GIVING_UP)
         await telling.addErrback(lambda _: Done())  # the upload's own error is what the caller is told
 
@@ -282,7 +282,7 @@ async def begin(
     await check_room_for_file(context, options, source)
     granted = await create(context, options, source.size)  # first: a refused upload loses nothing of the former
     if former is not None:
-        await abort_upload(context, former)
+        await abort_upload(context, former.file_id, former.epoch)
     manifest = Manifest(
         cluster, options.name, path, source.size, source.modified, granted.file_id, granted.chunk_size, "open",
         options.replaces,

@@ -107,7 +107,7 @@ class BufferedBody:
 
     index: int
     length: int
-    segments: tuple[bytes | memoryview, ...]
+    segments: list[bytes | memoryview]
     last: bool
 
     @property
@@ -244,7 +244,7 @@ class StreamSource:
 
     async def next_body(self) -> BufferedBody | None:
         """Gather one chunk as segments of exactly READ bytes (the last one perhaps shorter)."""
-        segments: list[bytes] = []
+        segments: list[bytes | memoryview] = []
         gathered = 0
         while gathered < self.chunk_size:
             segment = await self._segment(min(READ, self.chunk_size - gathered))
@@ -263,7 +263,7 @@ class StreamSource:
             raise Outgrown(size)
         self._taken += gathered
         self._next += 1
-        return BufferedBody(self._next - 1, gathered, tuple(segments), is_last)
+        return BufferedBody(self._next - 1, gathered, segments, is_last)
 
     async def _at_end(self) -> bool:
         """Whether no byte follows: a full chunk waits for the next byte, so that the last one is known as such."""
@@ -272,15 +272,15 @@ class StreamSource:
             self._ended = not self._rest
         return self._ended
 
-    async def _segment(self, length: int) -> bytes:
-        """``length`` bytes, fewer only at the end.  Each byte is copied once or twice however the pieces are cut."""
+    async def _segment(self, length: int) -> bytes | memoryview:
+        """``length`` bytes, fewer only at the end.  They are copied only if they lie in several pieces."""
         pieces: list[memoryview] = []
         missing = length
         while missing and not await self._at_end():
             pieces.append(self._rest[:missing])
             self._rest = self._rest[missing:]
             missing -= len(pieces[-1])
-        return b"".join(pieces)
+        return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
     async def check_unchanged(self) -> None:
         """A stream has only one state."""

@@ -4,6 +4,8 @@ What is durable is metadata's to say: after a lost answer the client asks, it
 never guesses (S24, S26).
 
 In a coded folder the first try sends shards (:mod:`dfs.client.upload.stripe`).  Every later try writes copies.
+Beside the chunk servers it goes through shared memory (:mod:`dfs.client.upload.shared`), and if that fails, over
+sockets to the same servers.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 
 from attrs import evolve
+from twisted.logger import Logger
 
 from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
@@ -23,6 +26,7 @@ from dfs.client.progress import Meter
 from dfs.client.upload.placements import PlacementsAhead
 from dfs.client.upload.send import BodyContent, ChunkSender, hash_body
 from dfs.client.upload.servers import KnownServers
+from dfs.client.upload.shared import SlotBody, describe, move, slot_length
 from dfs.client.upload.sources import ChunkBody
 from dfs.client.upload.stripe import StripeWriter, memory_to_code
 from dfs.codec.record import record
@@ -32,6 +36,7 @@ from dfs.protocol.errors import (
     DFSError,
     Disconnected,
     FileExists,
+    InternalError,
     PreconditionFailed,
     SessionExpired,
     StaleEpoch,
@@ -40,10 +45,21 @@ from dfs.protocol.errors import (
     VersionMismatch,
 )
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.messages import ChunkWritten, CommittedChunk, Placement, PutLabelled, UploadGranted
+from dfs.protocol.messages import (
+    ChunkWritten,
+    CommitOutcome,
+    CommitOutcomes,
+    CommittedChunk,
+    Placement,
+    PutLabelled,
+    StoreChunk,
+    UploadGranted,
+)
 from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
 from dfs.runtime.locks import Semaphore
+
+_log = Logger()
 
 #: No other place mends these.  All else is tried again until patience ends; Forbidden too, for grants expire.
 FINAL = (
@@ -100,9 +116,13 @@ class ChunkUploader:
         self._placements = PlacementsAhead(context, granted, count, scheme)
         self._servers = KnownServers(context)
         self._trying: dict[int, Patience] = {}  # by chunk, for those that are on their way
+        if context.shared_memory is not None and granted.placements:
+            context.shared_memory.is_offered = granted.is_beside
 
     def memory_for(self, body: ChunkBody) -> int:
         """The bytes that a chunk holds while it is stored.  One that is coded is held whole, with its parity."""
+        if (shared := self._context.shared_memory) is not None and shared.is_usable:
+            return slot_length(body.length, self._scheme)
         return body.memory if self._scheme is None else memory_to_code(body, self._scheme)
 
     async def store(self, body: ChunkBody, shards_sent: Callable[[], None]) -> Stored:
@@ -130,12 +150,46 @@ class ChunkUploader:
     async def _store_new(
         self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
     ) -> Stored:
-        avoid: deque[str] = deque(maxlen=AVOIDED)
         if body.length >= LARGE and placement.scheme is None:
             await self._context.find_nearest({target.address: target.name for target in placement.targets})
         is_too_short = placement.scheme is not None and not can_be_coded(body.index, body.length, "")
         if is_too_short or self._servers.could_be_better(placement):
             placement = await self._replace(placement, ())
+        shared = self._context.shared_memory
+        is_new = placement.committed is None
+        if shared is None or not is_new or (slot := shared.take(slot_length(body.length, placement.scheme))) is None:
+            return await self._send_until_stored(body, placement, patience, shards_sent)
+        is_done = False
+        try:
+            body = moved = await self._context.runtime.threads.run(move, body, slot)
+            if stored := await self._store_shared(moved, placement):
+                is_done = True
+                return stored
+            return await self._send_until_stored(body, placement, patience, lambda: None)
+        finally:
+            shared.give_back(slot, is_done)
+
+    async def _store_shared(self, body: SlotBody, placement: Placement) -> Stored | None:
+        """None if the chunk has to go over sockets.  Whatever is wrong with the upload itself shows there too."""
+        context, named = self._context, (self._granted.file_id, body.index, placement.generation)
+        try:
+            chunk = await describe(context, body, placement.scheme)
+        except InternalError as error:
+            _log.warn("a chunk is coded again: {error}", error=error)
+            return None
+        answer = await context.ask(StoreChunk(*named, body.last, body.slot.address, chunk), CommitOutcomes)
+        if answer.outcomes != (CommitOutcome.COMMITTED,):
+            if context.shared_memory is not None:
+                context.shared_memory.hold_off("the servers did not store a chunk from it")
+            return None
+        self._moved(body.index, body.length)
+        is_degraded = placement.scheme is None and len(placement.targets) < self._granted.replication
+        return Stored(chunk.sha256, body.length, 0, is_degraded)
+
+    async def _send_until_stored(
+        self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
+    ) -> Stored:
+        avoid: deque[str] = deque(maxlen=AVOIDED)
         while placement.committed is None:
             try:
                 if placement.scheme is not None:

@@ -1,10 +1,10 @@
 """Stores one chunk as shards: the writer codes it, and sends each shard straight to its server.
 
 The chunk is read once and stays in memory with its parity until it is sent.  No server ever sees the whole chunk, so
-the writer proves the shards itself before it sends any.  It computes the CRCs first, and then the hashes of the chunk
-and the shards.  Last it decodes the chunk from the last k shards, which include all parity, and compares the result
-with the bytes that it has hashed.  A byte that changes in memory before its CRC fails the proof, and one that changes
-later fails the CRC at its server.  So what is durable is what was proven.
+the writer proves the shards itself before it sends any.  It computes the CRCs first, and only then the hashes and the
+proof: it decodes the chunk from the last k shards, which include all parity, and compares the result with the chunk.  A
+byte that changes in memory before its CRC fails the proof, and one that changes later fails the CRC at its server.  So
+what is durable is what was hashed and proven.
 
 All k+m shards must become durable.  If anything fails, the caller writes copies under a new generation.
 """
@@ -27,7 +27,7 @@ from dfs.codec import erasure
 from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.paths import TICK
-from dfs.protocol.digests import fast_hash_of
+from dfs.protocol.digests import DIGEST_LENGTH, hash_of, is_fast, new_digest
 from dfs.protocol.errors import (
     DeadlinePassed,
     DFSError,
@@ -57,8 +57,8 @@ GRACE = 5.0
 
 @record
 class Shard:
-    """The content of one put, ready to be sent.  It lets go of each block that it hands out.  Only a data shard has a
-    ``fast_hash``."""
+    """The content of one put, ready to be sent.  It lets go of each block that it hands out.  Only a data shard that is
+    known by its SHA-256 has a ``fast_hash`` besides."""
 
     blocks: deque[Block]
     length: int
@@ -72,26 +72,38 @@ class Shard:
         return self.digest
 
 
-def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
-    """The chunk's SHA-256 and its proven shards.  Runs on a thread.  Raises LocalFileError, InternalError."""
+def code(
+    body: ChunkBody, scheme: Scheme, fast: bool, parity: Sequence[memoryview] = ()
+) -> tuple[bytes, list[Shard]]:
+    """The chunk's SHA-256 and its proven shards.  Runs on a thread.  Raises LocalFileError, InternalError.
+
+    :param fast: the shards are known by their fast hashes, so each byte gets one SHA-256.
+    :param parity: where the parity shards are to lie, if not in new memory.
+    """
     k, length = scheme.data, -(-body.length // scheme.data)
-    rows = []  # each has one block of every shard
-    for at in range(0, length, BLOCK):
-        data = [_padded(body, position * length + at, min(BLOCK, length - at)) for position in range(k)]
-        rows.append([*data, *(memoryview(each) for each in erasure.parity(data, range(k, scheme.pieces)))])
+    columns: list[deque[Block]] = [deque() for _ in range(scheme.pieces)]
+    quick = [new_digest(fast=True) for _ in range(scheme.pieces if fast else k)]
+    for at in range(0, length, BLOCK):  # one block of every shard, while they are in the processor's cache
+        step = min(BLOCK, length - at)
+        row = [_padded(body, position * length + at, step) for position in range(k)]
+        row += [each[at : at + step] for each in parity] or [memoryview(bytearray(step)) for _ in range(scheme.parity)]
+        erasure.write_parity(row[:k], row[k:])
+        for column, view in zip(columns, row, strict=True):
+            column += cut_blocks(view, at)
+        for digest, view in zip(quick, row, strict=False):
+            digest.update(view)
+        if not erasure.is_consistent(row, k):
+            raise InternalError(f"the shards of chunk {body.index} do not give it back", "check this machine's memory")
     shards, whole = [], hashlib.sha256()
-    for position, views in enumerate(zip(*rows, strict=True)):
-        blocks = deque([block for at, view in enumerate(views) for block in cut_blocks(view, at * BLOCK)])
-        digest = hashlib.sha256()
-        for at, view in enumerate(views):
-            if position < k:
-                whole.update(view[: max(0, body.length - position * length - at * BLOCK)])
-            if position:
-                digest.update(view)
-        sha256 = (digest if position else whole).digest()  # the chunk begins with shard 0
-        shards.append(Shard(blocks, length, sha256, fast_hash_of(views) if position < k else None))
-    if not all(erasure.is_consistent(row, k) for row in rows):
-        raise InternalError(f"the shards of chunk {body.index} do not give the chunk", "check this machine's memory")
+    for position, column in enumerate(columns):
+        for block in column if position < k else ():
+            whole.update(block.pieces[0][: max(0, body.length - position * length - block.offset)])
+        if fast:
+            shards.append(Shard(column, length, quick[position].digest(), None))
+        else:  # the chunk begins with shard 0
+            sha256 = hash_of([block.pieces[0] for block in column], fast=False) if position else whole.digest()
+            besides = quick[position].digest()[:DIGEST_LENGTH] if position < k else None
+            shards.append(Shard(column, length, sha256, besides))
     return whole.digest(), shards
 
 
@@ -103,8 +115,10 @@ def fast_hashes(shards: Sequence[Shard]) -> tuple[bytes, ...]:
 async def code_on_a_thread(context: Context, body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
     """See :func:`code`.  Bodies in memory take turns; that of a file does not, because its disk may hang."""
 
+    fast = context.policies.fast_shards
+
     async def coding() -> tuple[bytes, list[Shard]]:
-        coded: tuple[bytes, list[Shard]] = await context.runtime.threads.run(code, body, scheme)
+        coded: tuple[bytes, list[Shard]] = await context.runtime.threads.run(code, body, scheme, fast)
         return coded
 
     return await (locked(context.coders, coding) if isinstance(body, BufferedBody) else coding())
@@ -213,6 +227,7 @@ class StripeWriter:
         request = PutShard(
             self._file_id, self._scheme.indexes(placement.index)[position], placement.generation, shard.length,
             shard.length, placement.targets, position, placement.quorum, False, placement.grant, label,
+            is_fast(shard.digest),
         )  # fmt: skip
         sender = ChunkSender(connection, request, shard, context.idle_timeout, moved)
         await sender.send()

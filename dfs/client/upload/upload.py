@@ -7,7 +7,7 @@ ends the upload at once.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -35,15 +35,12 @@ from dfs.client.upload.manifest import Manifest, ManifestFolder
 from dfs.client.upload.sources import ChunkBody, IResizableSource, ISource, Outgrown, PathSource, StreamSource
 from dfs.client.upload.store_chunk import ChunkUploader, Stored
 from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
-from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 from dfs.runtime.locks import Lock
 
 _log = Logger()
-
-WriteSmall = Callable[[UploadGranted, str, bytes, Meter], Awaitable[UploadResult]]
 
 
 class Upload:
@@ -133,18 +130,17 @@ class Upload:
             await gather(self._context.runtime.reactor, [self._work() for _ in range(workers)])
 
     async def _work(self) -> None:
-        while (body := await locked(self._taking, self._take)) is not None:
-            stored = await self._store(body)
+        while (taken := await locked(self._taking, self._take)) is not None:
+            body, stored = taken[0], await self._store(*taken)
             self._hashes[body.index] = stored.sha256
             self.size += body.length
             self.sent += stored.sent
             self.resumed += stored.resumed
             self.degraded = self.degraded or stored.degraded
-            del body  # else each worker that waits keeps the bytes of a chunk, beyond the bound
+            del body, taken  # else each worker that waits keeps the bytes of a chunk, beyond the bound
 
-    async def _store(self, body: ChunkBody) -> Stored:
+    async def _store(self, body: ChunkBody, held: int) -> Stored:
         """Store one chunk.  Its memory is released early, so the next chunk is coded while this one waits for disks."""
-        held = min(self._storing.memory_for(body), self._memory.size)
 
         def keep(count: int) -> None:
             nonlocal held
@@ -159,14 +155,15 @@ class Upload:
         keep(0)
         return stored
 
-    async def _take(self) -> ChunkBody | None:
+    async def _take(self) -> tuple[ChunkBody, int] | None:
         """The next body, with its memory.  One worker at a time, so an upload holds no more than one without: and a
         stream that is quiet for hours keeps nothing from others."""
         body: ChunkBody | None = self._first or await self._source.next_body()
         self._first = None
-        if body is not None:
-            await self._memory.acquire(self._storing.memory_for(body))
-        return body
+        if body is None:
+            return None
+        await self._memory.acquire(held := min(self._storing.memory_for(body), self._memory.size))
+        return body, held
 
     async def _renew(self) -> None:
         """An upload is kept for long after its lease: only metadata's word that it is gone, or another's, ends it."""
@@ -208,13 +205,8 @@ class LeaseRenewal:
             self._timer.cancel()
 
 
-async def upload_path(
-    context: Context, path: str, options: UploadOptions, progress: Observer | None, small: WriteSmall | None = None
-) -> UploadResult:
-    """Store a file of this machine, going on where a former try stopped (S40).
-
-    :param small: stores and names a small file in one round trip instead of two.
-    """
+async def upload_path(context: Context, path: str, options: UploadOptions, progress: Observer | None) -> UploadResult:
+    """Store a file of this machine, going on where a former try stopped (S40)."""
     began = context.runtime.reactor.seconds()
     source = PathSource(context.disk, context.runtime.threads, path)
     try:
@@ -233,19 +225,13 @@ async def upload_path(
             result = await _upload_once(context, source, start.granted, options, progress, began)
             return evolve(result, warning=warning)
         meter = Meter(context.runtime.reactor.seconds, source.size, progress)
-        if small is not None and len(start.granted.placements) == 1 and source.body(0).length <= MAX_SMALL:
-            content = await context.runtime.threads.run(source.body(0).read, 0, source.body(0).length)
-            await source.check_unchanged()
-            result = await small(start.granted, options.name, bytes(content), meter)
-            await _remember(folder, start.manifest)
-            return evolve(result, seconds=context.runtime.reactor.seconds() - began)
         upload = Upload(
             context, source, options.name, start.granted, start.durable, meter, options.parallel, options.scheme
         )
         try:
             digest = await upload.run()
         except (LocalFileChanged, ClusterFull):  # what is durable is of no use, or would keep the disks full for a day
-            await abort_upload(context, start.granted)
+            await abort_upload(context, start.granted.file_id, start.granted.epoch)
             raise
         await upload.commit(digest, options)
         await _remember(folder, start.manifest)
@@ -291,7 +277,7 @@ async def _upload_once(
         digest = await upload.run()
         await options.unsharing(lambda: upload.commit(digest, options))
     except Exception:
-        await abort_upload(context, granted)
+        await abort_upload(context, granted.file_id, granted.epoch)
         raise
     return _result(context, options.name, granted, upload, digest, began)
 

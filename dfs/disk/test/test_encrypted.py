@@ -11,7 +11,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.encrypted import BATCH, BLOCK, COPIES, START, UNIT, EncryptedDisk
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IFilePassing
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.disk.test.contract import DiskContract
@@ -24,10 +23,6 @@ class ContractTests(DiskContract, SynchronousTestCase):
     def setUp(self):
         self.disk, self.root = EncryptedDisk(RealDisk(), KEY, os.urandom), os.path.abspath(self.mktemp())
         os.mkdir(self.root)
-
-    def test_passes_no_files(self):
-        """Another process could not decrypt an open file, so none is offered."""
-        self.assertFalse(IFilePassing.providedBy(self.disk))
 
 
 class EncryptedFileTests(SynchronousTestCase):

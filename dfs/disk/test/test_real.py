@@ -10,10 +10,8 @@ import mmap
 import os
 import resource
 import signal
-import socket
 import subprocess
 import sys
-import threading
 from collections.abc import Callable
 from types import SimpleNamespace
 
@@ -21,9 +19,9 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import ITrustedFile, Space
+from dfs.disk.interfaces import Space
 from dfs.disk.preallocation import take_back
-from dfs.disk.real import ERRORS, RealDisk, RealFile, offset_function
+from dfs.disk.real import ERRORS, RealDisk, offset_function
 from dfs.disk.test.contract import DiskContract
 
 HOLDER = """
@@ -399,72 +397,3 @@ class LibraryTests(SynchronousTestCase):
         self.patch(real, "_fallocate", interrupted)
         real.reserve(0, 1)
         self.assertEqual(answers, [])
-
-
-class PassedFileTests(SynchronousTestCase):
-    """An open file from another process, here from another thread."""
-
-    def setUp(self) -> None:
-        self.disk = RealDisk()
-        self.name = f"\0dfs-test-{os.getpid()}-{id(self)}"
-        self.listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.addCleanup(self.listening.close)
-        self.listening.bind(self.name)
-
-    def ask(self, answer: Callable[[socket.socket], object] | None, timeout: float = 10.0) -> RealFile | None:
-        """What comes of a question that is answered like this; None: not at all."""
-        self.listening.listen()
-        if answer is None:
-            return self.disk.ask_for_file(self.name, b"?", timeout)
-
-        def serve() -> None:
-            connection, _ = self.listening.accept()
-            with connection:
-                connection.recv(1)
-                answer(connection)
-
-        serving = threading.Thread(target=serve)
-        serving.start()
-        try:
-            return self.disk.ask_for_file(self.name, b"?", timeout)
-        finally:
-            serving.join()
-
-    def test_deleted_meanwhile(self) -> None:
-        """A file that was passed is read to its end, also when its name is gone and its sender has closed it (S47)."""
-        path = os.path.abspath(self.mktemp())
-        with open(path, "wb") as file:
-            file.write(b"bytes")
-
-        def answer(connection: socket.socket) -> None:
-            descriptor = os.open(path, os.O_RDONLY)
-            socket.send_fds(connection, [b"\1"], [descriptor])
-            os.close(descriptor)
-            os.unlink(path)
-
-        file_passed = self.ask(answer)
-        assert file_passed is not None
-        self.assertEqual(file_passed.pread(9, 0), b"bytes")
-        self.assertFalse(os.get_inheritable(file_passed.fileno()))
-        file_passed.close()
-
-    def test_trust(self) -> None:
-        """A file is trusted if the kernel says that it comes from this user or from root."""
-        with open(__file__, "rb") as file:
-
-            def is_trusted() -> bool:
-                passed = self.ask(lambda connection: socket.send_fds(connection, [b"\1"], [file.fileno()]))
-                assert passed is not None
-                passed.close()
-                return ITrustedFile.providedBy(passed)
-
-            self.assertTrue(is_trusted())
-            self.patch(real, "user_at", lambda connection: os.geteuid() + 1)
-            self.assertFalse(is_trusted())
-
-    def test_none(self) -> None:
-        """An answer without a file is None; no answer, none in time and nobody there are a DiskError."""
-        self.assertRaises(DiskError, self.disk.ask_for_file, self.name, b"?", 1.0)
-        self.assertIsNone(self.ask(lambda connection: connection.sendall(b"\0")))
-        self.assertRaises(DiskError, self.ask, lambda connection: None)
-        self.assertRaises(DiskError, self.ask, None, 0.01)

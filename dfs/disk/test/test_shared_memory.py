@@ -17,38 +17,43 @@ class SharedMemoryTests(SynchronousTestCase):
 
     def setUp(self):
         self.machine = RealDisk()
-        self.memory = self.machine.share_memory()
+        self.memory = self.machine.share_memory(11)
         self.addCleanup(self.memory.close)
-        self.memory.write([memoryview(b"first"), memoryview(b"second")])
+        self.memory.view[:] = b"firstsecond"
 
-    def refused(self, address, length=1, offset=0):
-        return self.assertRaises(DiskError, self.machine.read_memory, address, length, offset).reason
+    def refused(self, address):
+        return self.assertRaises(DiskError, self.machine.map_memory, address).reason
+
+    def address_of(self, descriptor, name):
+        self.addCleanup(os.close, descriptor)
+        return f"/proc/{os.getpid()}/fd/{descriptor} {name}"
 
     def test_other_process(self):
-        """Another process of this user reads a part of it by its address."""
-        program = "import sys; from dfs.disk import shared_memory as m; print(m.read(sys.argv[1], 6, 5))"
+        """Another process of this user reads it by its address."""
+        program = "import sys; from dfs.disk import shared_memory as m; print(bytes(m.view_of(sys.argv[1])[5:]))"
         root = os.path.join(os.path.dirname(shared_memory.__file__), "..", "..")
         said = subprocess.check_output([sys.executable, "-c", program, self.memory.address], cwd=root)
         self.assertEqual(said, b"b'second'\n")
 
-    def test_too_short(self):
-        """A read gives all its bytes or none."""
-        self.assertIn("too short", self.refused(self.memory.address, 7, 5))
+    def test_lives_with_its_views(self):
+        """A disk can be written from it after its writer has gone.  Then nothing keeps it."""
+        view = self.machine.map_memory(self.memory.address)
+        self.memory.close()
+        self.assertEqual((view.readonly, bytes(view)), (True, b"firstsecond"))
+        del view
+        self.assertRaises(DiskError, self.machine.map_memory, self.memory.address)
 
-    def test_descriptor_is_used_again(self):
-        """The address of closed memory does not lead to the next one."""
-        first = self.machine.share_memory()
-        first.close()
-        second = self.machine.share_memory()
-        self.addCleanup(second.close)
-        second.write([memoryview(b"x")])
-        self.assertIn("gone", self.refused(shared_memory.address_of(second.fileno(), first.address.split()[1])))
+    def test_cannot_shrink(self):
+        """That would kill the server.  So a memory is sealed, and one without the seal is refused."""
+        self.assertRaises(PermissionError, os.truncate, self.memory.address.split()[0], 1)
+        descriptor = shared_memory.memory_file(name := f"dfs-{32 * '0'}")
+        os.write(descriptor, b"x")
+        self.assertIn("not sealed", self.refused(self.address_of(descriptor, name)))
 
     def test_other_files(self):
-        """Neither an open file nor a pipe is read, which would never answer."""
-        for descriptor in (os.open(__file__, os.O_RDONLY), *os.pipe()):
-            self.addCleanup(os.close, descriptor)
-            self.assertIn("gone", self.refused(shared_memory.address_of(descriptor, shared_memory.new_name())))
+        """Neither another memory nor an open file is read, nor a pipe, which would never answer."""
+        for descriptor in (shared_memory.memory_file("another"), os.open(__file__, os.O_RDONLY), *reversed(os.pipe())):
+            self.assertIn("gone", self.refused(self.address_of(descriptor, self.memory.address.split()[1])))
 
     def test_malformed(self):
         """Only a descriptor below /proc with a whole name is looked at."""

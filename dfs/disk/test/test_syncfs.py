@@ -12,7 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk import syncfs
 from dfs.disk.errors import SyncFailed
-from dfs.disk.real import RealDisk, memory_file
+from dfs.disk.real import RealDisk
+from dfs.disk.shared_memory import memory_file
 
 
 class SyncTogetherTests(SynchronousTestCase):

@@ -17,7 +17,9 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.destination import within
 from dfs.client.upload.sources import StreamSource, from_iterator
+from dfs.disk.real import rest_of
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums
 from dfs.gateway.s3.auth.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
@@ -185,16 +187,18 @@ class Payload:
 
     async def _batches(self) -> AsyncIterator[bytes]:
         await self._request.share.for_body(self._request.length)
-        batch: list[bytes | memoryview] = []
+        batch: list[memoryview] = []
         length = given = 0
         async for received in self._request.body():
-            for content in self._decoder.feed(received) if self._decoder else (received,):
+            for content in self._decoder.feed(received) if self._decoder else (memoryview(received),):
                 batch.append(content)
                 length += len(content)
             if self._length is not None and length > self._length:
                 break
-            if length - given >= BATCH or len(batch) >= MAX_PIECES:
-                joined, batch, given = b"".join(batch), [], length
+            if len(batch) >= MAX_PIECES:
+                batch = [memoryview(b"".join(batch))]
+            while length - given >= BATCH:  # of exactly this length, so that an upload need not cut and join them again
+                joined, batch, given = b"".join(within(0, BATCH, 0, batch)[1]), rest_of(batch, BATCH), given + BATCH
                 yield joined
         if self._length not in (None, length):
             raise S3Error("IncompleteBody", f"the body does not have the {self._length} bytes that were announced")

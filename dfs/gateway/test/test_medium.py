@@ -2,7 +2,6 @@
 
 from hashlib import sha256
 
-from dfs.chunkserver.files.segment_format import MAX_PACKED
 from dfs.chunkserver.test.fakes import held_by
 from dfs.client.concurrency import gather
 from dfs.client.test.fakes import sample
@@ -37,11 +36,9 @@ class MediumTests(GatewayCase):
         return self.packed(content)
 
     def test_sizes(self):
-        """Objects of up to 1 MiB are packed, longer ones get files, and all are read back."""
+        """Objects of up to 4 MiB are packed, and read back."""
         self.assertEqual(self.round_trip(MAX_SMALL + 1), [True] * 3)
-        self.assertEqual(self.round_trip(MAX_PACKED), [True] * 3)
-        self.assertEqual(self.round_trip(MAX_PACKED + 1), [False] * 3)
-        self.assertEqual(self.round_trip(MAX_MEDIUM), [False] * 3)
+        self.assertEqual(self.round_trip(MAX_MEDIUM), [True] * 3)
 
     def test_long_chunks(self):
         """A body of 16 MiB gets chunks of 8 MiB, but not while half of the gateway's memory is taken."""

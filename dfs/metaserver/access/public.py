@@ -24,7 +24,7 @@ REQUESTS = frozenset((
     m.CreateUpload, m.CreateUploads, m.ReserveUploads, m.AbortReserved, m.AllocateChunks, m.ReplaceChunk, m.RenewLease,
     m.CommitFile, m.CommitFiles, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
     m.BeginMultipart, m.CopyPart, m.CompleteMultipart, m.AbortMultipart, m.ListParts,
-    m.CommitShards, m.FinishCodedUploads, m.PutShared,
+    m.CommitShards, m.FinishCodedUploads, m.StoreFiles, m.StoreChunk,
     m.GetPolicy,  # how many copies an upload is to have
 ))  # fmt: skip
 

@@ -221,6 +221,22 @@ class CreateCodedFiles:
 
 
 @frozen
+class CreateStoredFiles:
+    """The files of a StoreFiles: each gets its name, or nothing of it is left.
+
+    :ivar ids: in the order of the request; 0 for a file that got none.
+    :ivar copies, shards: what is durable.  An empty file needs neither.
+    """
+
+    operation: Operation
+    wall_ms: U64
+    ids: Annotated[tuple[U64, ...], AtMost(MAX_TOGETHER)]
+    reserved: Annotated[tuple[ReservedUpload, ...], AtMost(MAX_TOGETHER)]
+    copies: Annotated[tuple[messages.ChunkCommit, ...], AtMost(MAX_TOGETHER)]
+    shards: Annotated[tuple[messages.CodedCommit, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
 class AbandonReserved:
     """As AbortReserved, from a leader that knows where the bytes were to go.  They become garbage at once."""
 

@@ -150,6 +150,7 @@ COMMANDS: dict[int, Row] = {
     122: Row(c.CreateFiles, 4, batches.create_files, CHANGE),
     123: Row(m.AbortReserved, 4, ranges.abort),
     124: Row(c.CreateCodedFiles, 6, batches.create_coded_files, CHANGE),
+    234: Row(c.CreateStoredFiles, 7, batches.create_stored_files, CHANGE),
     125: Row(c.AbandonReserved, 6, batches.abandon),
     130: Row(c.SetClock, 5, clock.set_clock),
     131: Row(m.SetFolderProperties, 5, settings.set_properties, CHANGE),

@@ -52,6 +52,7 @@ from dfs.metaserver.tables import conversions, walks
 from dfs.metaserver.tables.conversions import Pieces, Walked
 from dfs.metaserver.tables.queries import Key
 from dfs.metaserver.tables.records import Check
+from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import DFSError, ReplicaCorrupt
 from dfs.protocol.messages import (
     EventKind,
@@ -361,7 +362,8 @@ class Conversion:
         candidates = {piece.node for piece in pieces} - {self._writer} or old - {self._writer} or {self._writer}
         prover = self._least_busy(sorted(candidates), old.__contains__)
         sources = self._to_read(chunk, [(piece.index, piece.node) for piece in pieces])
-        result = await self._recode(prover, chunk, Recode(sources, wants_fast_hashes=goal.scheme.is_coded))
+        lacks_fast_hashes = goal.scheme.is_coded and not all(is_fast(each.sha256) for each in sources)
+        result = await self._recode(prover, chunk, Recode(sources, wants_fast_hashes=lacks_fast_hashes))
         if failure := self._failure(prover, result):
             if result and result.code == ReplicaCorrupt.code and result.recoded == Recoded():
                 await self._discard(chunk, goal.scheme, failure)

@@ -30,14 +30,22 @@ from dfs.metaserver.database import Database
 from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
+from dfs.protocol.limits import FAST_SHARDS_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
+FAST_SHARDS = "/fast-shards"
+"""The pin by which new shards get fast hashes.  A new cluster has it, and the owner of an upgraded one can add it."""
 
 
 def level_of(pins: Container[str]) -> int:
     """The highest level that is pinned; 0 for none."""
     return max((level for level in range(1, LEVEL + 1) if pin_of(level) in pins), default=0)
+
+
+def has_level(identities: MemberIdentities, level: int) -> bool:
+    """Whether this level or a higher one is pinned."""
+    return any(identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
 
 
 class FeatureLevel:
@@ -49,7 +57,7 @@ class FeatureLevel:
 
     def has(self, level: int) -> bool:
         """Whether all members understand the commands of this level, and so those of the levels below."""
-        return level <= OLDEST_LEVEL or self._is_pinned(level)
+        return level <= OLDEST_LEVEL or has_level(self._identities, level)
 
     def allows(self, command: Command) -> bool:
         """Whether all members are known to understand it."""
@@ -77,16 +85,18 @@ class FeatureLevel:
         answers = await self._peers.ask_all(GetUnderstood(), Understood)
         is_known = len(answers) + 1 >= len(self._members)  # a member that does not answer may be an older one
         if is_known and all(answer.level >= LEVEL for answer in answers.values()):
-            await self._pin(LEVEL)
+            await self.pin(pin_of(LEVEL))
 
     async def pin_floor(self) -> None:
         """Make the tables follow the rules of OLDEST_LEVEL, also while a member is down.  Raises DFSError."""
-        if not self._is_pinned(OLDEST_LEVEL):
-            await self._pin(OLDEST_LEVEL)
+        if not has_level(self._identities, OLDEST_LEVEL):
+            await self.pin(pin_of(OLDEST_LEVEL))
 
-    def _is_pinned(self, level: int) -> bool:
-        return any(self._identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
+    @property
+    def has_fast_shards(self) -> bool:
+        return self._identities.has(FAST_SHARDS) and self.has(FAST_SHARDS_LEVEL)
 
-    async def _pin(self, level: int) -> None:
-        answer = await self._database.propose(PinMember(pin_of(level), UNDERSTOOD), MemberPinned)
-        self._identities.read({pin_of(level): answer.incarnation})
+    async def pin(self, name: str) -> None:
+        """Raises DFSError."""
+        answer = await self._database.propose(PinMember(name, UNDERSTOOD), MemberPinned)
+        self._identities.read({name: answer.incarnation})

@@ -48,12 +48,13 @@ from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
+from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportWitness, UnusedFolder
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import with_witness
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
-from dfs.protocol.redundancy import chunk_of
+from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
 
@@ -264,7 +265,8 @@ class Leader:
         if (target := self.services.roster.target(node)) is None:
             raise Unavailable(f"node {node} was removed")
         grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, evidence, Spread((target,), 1))
-        return PieceOrder(index, target, sha256 or bytes(32), grant)
+        new = bytes(16) + FAST_TAG if is_shard(index) and self.feature_level.has_fast_shards else bytes(32)
+        return PieceOrder(index, target, sha256 or new, grant)
 
     async def policies(self, most: int) -> list[FolderPolicy]:
         """The first ``most`` redundancy policies, ordered by folder."""

@@ -33,7 +33,7 @@ _HARMLESS = frozenset((
     m.Register, m.Heartbeat, m.Inventory, m.CompareInventory, m.ReportHealth, m.ReportDamage, m.GetUnderstood,
     m.GetRoom, m.GetRing, m.GetProtection, m.GetTemporaryKey,
 ))  # fmt: skip
-_OF_UPLOADS = frozenset((m.AllocateChunks, m.ReplaceChunk, m.CommitShards, m.RenewLease))
+_OF_UPLOADS = frozenset((m.AllocateChunks, m.ReplaceChunk, m.CommitShards, m.StoreChunk, m.RenewLease))
 
 
 async def _rest(leader: Leader) -> bool:

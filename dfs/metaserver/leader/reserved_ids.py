@@ -11,12 +11,10 @@ from collections.abc import Iterable
 
 from attrs import define
 
-from dfs.codec.record import record
 from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.commands import CloseRange, ReservedUpload
 from dfs.metaserver.tables.records import RANGE_IDS
-from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import FileId, Generation, Target
+from dfs.protocol.values import FileId, Generation
 
 MAX_PENDING = 4096  # uploads between grant and commit; beyond it the oldest is forgotten
 
@@ -27,16 +25,6 @@ class _Range:
     until_ms: int
     next: int = 0
     granted: int = 0
-
-
-@record
-class Granted:
-    """What a writer was told beside a :class:`ReservedUpload`.  ``writer`` is its user and its incarnation."""
-
-    writer: tuple[str, bytes]
-    generation: Generation
-    targets: tuple[Target, ...]
-    scheme: Scheme | None
 
 
 class ReservedIds:
@@ -50,7 +38,6 @@ class ReservedIds:
         self._lease_ms = lease_ms
         self._ranges: deque[_Range] = deque()
         self._pending: OrderedDict[int, ReservedUpload] = OrderedDict()
-        self._granted: dict[int, Granted] = {}  # of some that are pending
 
     def add(self, reserved: RangeReserved, now_ms: int) -> None:
         """Ids come from this range from now on."""
@@ -76,18 +63,11 @@ class ReservedIds:
         oldest = self._ranges.popleft()
         return CloseRange(oldest.reserved.first, oldest.granted)
 
-    def remember(self, upload: ReservedUpload, granted: Granted | None = None) -> None:
-        """Keep what its commit will need, and a put from shared memory."""
+    def remember(self, upload: ReservedUpload) -> None:
+        """Keep what its commit will need."""
         self._pending[upload.file_id] = upload
-        if granted is not None:
-            self._granted[upload.file_id] = granted
         if len(self._pending) > MAX_PENDING:
             self.forget(next(iter(self._pending)))
-
-    def take_granted(self, file_id: int, writer: tuple[str, bytes]) -> Granted | None:
-        """What this writer was told, once."""
-        granted = self._granted.get(file_id)
-        return self._granted.pop(file_id) if granted is not None and granted.writer == writer else None
 
     def pending(self, ids: Iterable[int]) -> tuple[ReservedUpload, ...]:
         """The uploads among ``ids`` that wait for their commit."""
@@ -96,4 +76,3 @@ class ReservedIds:
     def forget(self, file_id: int) -> None:
         """Forget an id whose upload was committed or abandoned."""
         self._pending.pop(file_id, None)
-        self._granted.pop(file_id, None)

@@ -32,7 +32,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_CHUNK_SERVERS
+from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_CHUNK_SERVERS
 from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
 from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import GetProtection, Protection
@@ -70,6 +70,8 @@ class ChunkServerRequests:
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         check_admitted(services, request)
+        if peer.level < FAST_SHARDS_LEVEL and leader.feature_level.has_fast_shards:  # it would take them for corrupt
+            raise Forbidden(f"{request.name} is too old for the shards of this cluster", hint="upgrade it")
         if request.position is not None:  # before it gets any order
             await leader.note_witness(Fork(request.position, request.name))
         known = await services.database.look(_known, request.incarnation)
@@ -85,7 +87,7 @@ class ChunkServerRequests:
         if known is None or not _is_recorded(known.record, request):
             number = await self._record(leader, request)
         check_admitted(services, request)  # again: the promise may have been made meanwhile
-        self._registered(leader, number, request)
+        self._registered(leader, number, request, peer.level)
         if highest:  # also for a process that is not new: its machine may have been put back with its memory
             leader.inventories.wanted(number)
         interval_ms = int(services.config.heartbeat_interval * 1000)
@@ -136,11 +138,11 @@ class ChunkServerRequests:
         roster.recorded(registered.node, record)
         return registered.node
 
-    def _registered(self, leader: Leader, number: int, request: Register) -> None:
+    def _registered(self, leader: Leader, number: int, request: Register, level: int) -> None:
         now = self._services.seconds()
         is_new_process = leader.liveness.boot(number) != request.boot
         leader.liveness.registered(number, request.boot, now)
-        self._services.roster.registered(number, request, now)
+        self._services.roster.registered(number, request, now, level)
         self._services.alarms.clear(ProblemKind.CLONE, request.name)
         self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
         leader.inventories.registered(number, is_new_process)

@@ -13,37 +13,30 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from dfs.codec.record import record
-from dfs.metaserver.apply.chunks.batches import NO_MAC
-from dfs.metaserver.apply.commands import CodedFile, ReservedUpload
+from dfs.metaserver.apply.chunks.stripes import check_commit
+from dfs.metaserver.apply.commands import CreateStoredFiles
+from dfs.metaserver.cluster.feature_level import has_level
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.reserved_ids import Granted
-from dfs.metaserver.requests.reserved import ReservedRequests, granted_for
+from dfs.metaserver.requests.reserved import ReservedRequests
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables import queries
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.interfaces import INeighbour, PeerInfo
-from dfs.protocol.limits import MAX_MEDIUM
-from dfs.protocol.values import PIECE, ChunkRef, FileId, NodeState
+from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest
+from dfs.protocol.interfaces import INeighbour, PeerInfo, SharedReplica
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, SHARED_LEVEL
+from dfs.protocol.redundancy import Scheme, ShardLabel
+from dfs.protocol.values import PIECE, ChunkRef, Description, FileId, Label, NodeState, Target, label_name
 
 _log = Logger()
 
 PATIENCE = 2.0
-"""Seconds for which the disks are waited for.  Then the writer uses sockets, where it can go on without a slow disk."""
+"""Seconds for which the disks are waited for, and twice that for a chunk of a long file.  Then the writer uses sockets,
+where it can go on without a slow disk."""
 
-NOT_STORED = m.UploadsFinished(())
+NOT_STORED = m.CommitOutcomes((m.CommitOutcome.STALE,))
 
-
-@record
-class SharedFile:
-    """One file of a PutShared, with what the leader granted.  ``length`` is that of each of its pieces."""
-
-    sent: m.SharedUpload
-    reserved: ReservedUpload
-    granted: Granted
-    label: str
-    length: int
+Chunk = tuple[ChunkRef, m.SharedChunk, Description]
 
 
 class NeighbourRequests:
@@ -56,16 +49,21 @@ class NeighbourRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader], reserved: ReservedRequests) -> None:
         runtime = services.runtime
         self._reactor, self._servers, self._cluster = runtime.reactor, runtime.chunk_servers, services.config.cluster_id
-        self._leading, self._reserved = leading, reserved
+        self._services, self._leading, self._reserved = services, leading, reserved
 
     def offer(self, request: object, answer: object) -> object:
         """The answer for a client on this machine that knows the short ways."""
         if self._servers and isinstance(answer, m.FilesOpened):
             return m.FilesOpened(tuple(map(self._located, answer.files)))
         if isinstance(request, m.ReserveUploads) and isinstance(answer, m.UploadsGranted):
-            is_here = all((self._cluster, target.name) in self._servers for target in answer.targets)
-            return evolve(answer, takes_shared=is_here)
+            return evolve(answer, is_beside=answer.scheme == request.scheme and self._are_here(answer.targets))
+        if isinstance(answer, m.UploadGranted):
+            return evolve(answer, is_beside=self._are_here([to for each in answer.placements for to in each.targets]))
         return answer
+
+    def _are_here(self, targets: Sequence[Target]) -> bool:
+        is_here = bool(targets) and all((self._cluster, target.name) in self._servers for target in targets)
+        return is_here and has_level(self._services.identities, SHARED_LEVEL)
 
     def _located(self, file: m.OpenedFile) -> m.OpenedFile:
         info, chunk = file.info, file.chunk
@@ -89,48 +87,74 @@ class NeighbourRequests:
                 return place
         return None
 
-    async def put_shared(self, peer: PeerInfo, request: m.PutShared) -> m.UploadsFinished:
-        """Store and commit a batch of files from shared memory.  Raises BadRequest."""
-        leader = self._leading()
-        files = [file for sent in request.uploads if (file := _granted(leader, peer, sent))]
-        if len(files) < len(request.uploads):
-            return await self._answer_again(leader, request)
-        _check(files)
-        servers = [self._servers.get((self._cluster, target.name)) for target in files[0].granted.targets]
-        if None in servers or not (stored := await self._store(servers, request.memory, files)):
-            return NOT_STORED
-        leader.check()
-        if files[0].granted.scheme is None:
-            return await self._reserved.finish_batch(m.FinishUploads(tuple(map(_copies, files, stored))))
-        return await self._reserved.create_coded(leader, request.operation, list(map(_shards, files, stored)))
+    async def store_files(self, peer: PeerInfo, request: m.StoreFiles) -> m.FilesStored:
+        """The answer always comes from the log, which may remember that of an earlier try.  Raises BadRequest."""
+        leader, scheme = self._leading(), request.scheme
+        sizes = [upload.size for upload in request.uploads]
+        if sizes != [chunk.length for chunk in request.chunks] or sum(sizes) > MAX_MEDIUM:
+            raise BadRequest(f"a batch must have a chunk of its size for each file, and at most {MAX_MEDIUM} bytes")
+        for chunk in request.chunks:
+            _check(chunk, scheme)
+        if not leader.feature_level.has(SHARED_LEVEL):  # a stream is quicker than asking the members
+            raise UnknownRequest("not every metadata server is known to support this request")
+        batch, ids, chunks = await self._reserved.grant(leader, request), [0] * len(sizes), []
+        for at, (reserved, generation) in batch.files.items():
+            ids[at], upload = reserved.file_id, reserved.upload
+            label = Label(note_for(peer, upload) + upload.name, upload.size, request.chunk_size, request.replication)
+            if upload.size:
+                ref = ChunkRef(FileId(reserved.file_id), 0, generation)
+                chunks.append((ref, request.chunks[at], Description(label, True, 0)))
+        copies: Sequence[m.ChunkCommit] = ()
+        shards: Sequence[m.CodedCommit] = ()
+        if chunks and batch.scheme == scheme:
+            copies, shards = await self._store(request.memory, batch.targets, scheme, chunks, is_batch=True)
+            leader.check()
+        files, services = tuple([each for each, _ in batch.files.values()]), self._services
+        command = CreateStoredFiles(request.operation, services.wall_ms(), tuple(ids), files, (*copies,), (*shards,))
+        stored = await services.database.propose(command, m.FilesStored)
+        for file_id in stored.ids:
+            leader.leases.ended(file_id)
+        return evolve(stored, has_failed=True) if chunks and not (copies or shards) else stored
 
-    async def _answer_again(self, leader: Leader, request: m.PutShared) -> m.UploadsFinished:
-        """An earlier try may have committed the files.  The log remembers that for shards.  Otherwise the writer
-        finds out when it aborts their ids."""
-        if len(request.uploads[0].pieces) > 1:
-            remembered = await self._reserved.create_coded(leader, request.operation, ())
-            if remembered.outcomes:
-                return remembered
-        return m.UploadsFinished((m.FinishOutcome.GONE,) * len(request.uploads))
+    async def store_chunk(self, peer: PeerInfo, request: m.StoreChunk) -> m.CommitOutcomes:
+        """Targets, scheme and label come from the upload's records.  Raises BadRequest."""
+        leader, database, roster = self._leading(), self._services.database, self._services.roster
+        ref = ChunkRef(request.file_id, request.index, request.generation)
+        upload, chunk = await database.look(
+            lambda store: (queries.upload(store, ref.file_id), queries.chunk(store, ref.file_id, ref.index))
+        )
+        if upload is None or chunk is None or chunk.committed or chunk.generation != ref.generation:
+            return NOT_STORED
+        _check(request.chunk, chunk.scheme)
+        if not 0 < request.chunk.length <= upload.chunk_size:
+            raise BadRequest(f"a chunk of this file has 1 to {upload.chunk_size} bytes")
+        targets = [target for node in chunk.nodes if (target := roster.target(node))]
+        if len(targets) < max(len(chunk.nodes), leader.write_quorum(upload.replication)):
+            return NOT_STORED
+        name = note_for(peer, upload) + label_name(upload.name, upload.part)
+        said = Description(Label(name, upload.size, upload.chunk_size, upload.replication), request.last, 0)
+        copies, shards = await self._store(request.memory, targets, chunk.scheme, [(ref, request.chunk, said)], False)
+        leader.check()
+        if shards:
+            check_commit(shards[0])
+            return await database.propose(shards[0], m.CommitOutcomes)
+        return await database.propose(m.CommitChunks(tuple(copies)), m.CommitOutcomes) if copies else NOT_STORED
 
     async def _store(
-        self, servers: Sequence[INeighbour | None], memory: str, files: Sequence[SharedFile]
-    ) -> list[tuple[m.DurableReplica, ...]]:
-        """
-        Store the files, and return each one's replicas by position.  Returns nothing unless all are durable within
-        PATIENCE.
-        """
-        step = sum([file.length for file in files]) if files[0].granted.scheme else 0
-        puts = [each.put_shared(_batch(files, at), memory, at * step) for at, each in enumerate(servers) if each]
-        ended: Deferred[Sequence[m.ChunksWritten] | Failure | None] = Deferred()
-        outcome: list[Sequence[m.ChunksWritten] | Failure] = []
-        timer = self._reactor.callLater(PATIENCE, ended.callback, None)
+        self, memory: str, targets: Sequence[Target], scheme: Scheme | None, chunks: Sequence[Chunk], is_batch: bool
+    ) -> tuple[Sequence[m.ChunkCommit], Sequence[m.CodedCommit]]:
+        """The commits of the chunks, as copies or as shards.  There are none unless all is durable in time."""
+        servers: list[INeighbour] = [found for to in targets if (found := self._servers.get((self._cluster, to.name)))]
+        if len(servers) < len(targets) or (scheme and scheme.pieces != len(targets)):
+            return (), ()
+        by_server = zip(*[_replicas(*chunk, scheme, len(targets)) for chunk in chunks], strict=True)
+        puts = [server.store(memory, replicas, is_batch) for server, replicas in zip(servers, by_server, strict=True)]
+        ended: Deferred[None] = Deferred()
+        outcome: list[Sequence[Sequence[int]] | Failure] = []
+        timer = self._reactor.callLater(PATIENCE if is_batch else 2 * PATIENCE, ended.callback, None)
 
-        def go_on(result: Sequence[m.ChunksWritten] | Failure) -> None:
-            """
-            Take the result, during a chunk server's turn of the reactor.  The timer brings the work back into this
-            server's.
-            """
+        def go_on(result: Sequence[Sequence[int]] | Failure) -> None:
+            """This runs in a chunk server's turn of the reactor.  The timer brings the work back into this server's."""
             if isinstance(result, Failure) and not result.value.subFailure.check(DFSError):  # type: ignore[union-attr]
                 _log.failure("a put from shared memory failed", result)
             outcome.append(result)
@@ -139,63 +163,42 @@ class NeighbourRequests:
 
         gatherResults(puts, consumeErrors=True).addBoth(go_on)  # type: ignore[unused-awaitable]
         await ended
-        if not outcome or isinstance(written := outcome[0], Failure):
-            _log.debug("a batch is left to the sockets: {why}", why=outcome or "a disk is slow")
-            return []
-        by_file = list(zip(*[each.outcomes for each in written], strict=True))
-        if any(each.refusal for outcomes in by_file for each in outcomes):
-            return []
-        return [tuple([each.replicas[0] for each in outcomes]) for outcomes in by_file]
+        if not outcome or isinstance(numbers := outcome[0], Failure):
+            _log.debug("a put is left to the sockets: {why}", why=outcome or "a disk is slow")
+            return (), ()
+        copies, shards = [], []
+        for (ref, chunk, _), *own in zip(chunks, *numbers, strict=True):
+            whole = ref.file_id, ref.index, ref.generation, chunk.length, chunk.sha256
+            held = zip(targets, own, strict=True)
+            if scheme is None:
+                copies.append(m.ChunkCommit(*whole, tuple([m.DurableReplica(to.node, number) for to, number in held])))
+                continue
+            pieces = zip(chunk.pieces, held, strict=True)
+            written = tuple([m.WrittenShard(piece.sha256, to.node, number) for piece, (to, number) in pieces])
+            shards.append(m.CodedCommit(*whole, scheme, written, chunk.fast_hashes))
+        return copies, shards
 
 
-def _granted(leader: Leader, peer: PeerInfo, sent: m.SharedUpload) -> SharedFile | None:
-    """
-    Pair a sent file with its grant.  None unless this leader granted the id to this writer, who has not named it
-    before.  Raises BadRequest.
-    """
-    reserved = granted_for(leader, sent.file_id, sent.name)
-    granted = leader.reserved_ids.take_granted(sent.file_id, (peer.user, peer.incarnation))
-    if reserved is None or granted is None:
-        return None
-    length = -(-reserved.upload.size // (granted.scheme.data if granted.scheme else 1))
-    return SharedFile(sent, reserved, granted, note_for(peer, reserved.upload) + sent.name, length)
+def _check(chunk: m.SharedChunk, scheme: Scheme | None) -> None:
+    """Raises BadRequest unless the checksums fit the length and the scheme."""
+    if scheme is not None:
+        scheme.check()
+    hashes, length = [piece.sha256 for piece in chunk.pieces], -(-chunk.length // (scheme.data if scheme else 1))
+    is_whole = len(hashes) == scheme.pieces if scheme else hashes == [chunk.sha256][: chunk.length]
+    if not is_whole or any(len(piece.crcs) != -(-length // PIECE) for piece in chunk.pieces):
+        raise BadRequest("the checksums of a chunk do not fit its length or its scheme")
 
 
-def _check(files: Sequence[SharedFile]) -> None:
-    shapes = {(f.granted.targets, f.granted.scheme, f.reserved.chunk_size, f.reserved.replication) for f in files}
-    if len(shapes) != 1 or sum([file.length for file in files]) > MAX_MEDIUM:
-        raise BadRequest(f"a batch must have files for the same targets, and at most {MAX_MEDIUM} bytes for each")
-    for file in files:
-        pieces, scheme = file.sent.pieces, file.granted.scheme
-        is_whole = len(pieces) == scheme.pieces if scheme else [each.sha256 for each in pieces] == [file.sent.sha256]
-        if not is_whole or any(len(piece.crcs) != -(-file.length // PIECE) for piece in pieces):
-            raise BadRequest(f"the checksums of {file.sent.name!r} do not fit its length or its scheme")
-
-
-def _batch(files: Sequence[SharedFile], position: int) -> m.PutChunks:
-    """What the writer would send to the server at this position, without the grants."""
-    first, scheme, chunks = files[0], files[0].granted.scheme, []
-    for file in files:
-        piece, named = file.sent.pieces[position if scheme else 0], (file.sent.file_id, file.granted.generation)
-        crc, more = piece.crcs[0], piece.crcs[1:]
-        chunks.append(m.SmallChunk(*named, file.length, crc, piece.sha256, NO_MAC, file.label, more))
-    reserved = first.reserved
-    shape = reserved.chunk_size, reserved.replication, first.granted.targets, position, reserved.quorum
+def _replicas(
+    ref: ChunkRef, chunk: m.SharedChunk, said: Description, scheme: Scheme | None, count: int
+) -> list[SharedReplica]:
+    """What each of ``count`` targets is to store."""
     if scheme is None:
-        return m.PutChunks(*shape, 0, tuple(chunks))
-    wholes = tuple([m.WholeChunk(file.reserved.upload.size, file.sent.sha256) for file in files])
-    return m.PutShards(*shape, 0, tuple(chunks), scheme, wholes)
-
-
-def _copies(file: SharedFile, replicas: tuple[m.DurableReplica, ...]) -> m.ChunkCommit:
-    return m.ChunkCommit(file.sent.file_id, 0, file.granted.generation, file.length, file.sent.sha256, replicas)
-
-
-def _shards(file: SharedFile, replicas: tuple[m.DurableReplica, ...]) -> CodedFile:
-    sent, scheme = file.sent, file.granted.scheme
-    assert scheme is not None
-    pairs = zip(sent.pieces, replicas, strict=True)
-    written = tuple([m.WrittenShard(piece.sha256, replica.node, replica.number) for piece, replica in pairs])
-    named = FileId(sent.file_id), 0, file.granted.generation
-    commit = m.CodedCommit(*named, file.reserved.upload.size, sent.sha256, scheme, written, sent.fast_hashes)
-    return CodedFile(file.reserved, commit)
+        piece, is_long = chunk.pieces[0], chunk.length > MAX_SMALL
+        return [SharedReplica(ref, chunk.length, piece, said, is_long and at > 0) for at in range(count)]
+    length = -(-chunk.length // scheme.data)
+    label = ShardLabel(scheme.parity, chunk.length, chunk.sha256, said).encode()
+    return [
+        SharedReplica(ChunkRef(ref.file_id, index, ref.generation), length, piece, label, at >= scheme.data)
+        for at, (index, piece) in enumerate(zip(scheme.indexes(ref.index), chunk.pieces, strict=True))
+    ]

@@ -7,18 +7,22 @@ from collections.abc import Callable, Iterable
 
 from attrs import evolve
 
+from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
 from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
+from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.limits import FAST_SHARDS_LEVEL
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
     LARGE_CHUNKS_LEVEL,
+    SHARDS_LEVEL,
     Policy,
     Scheme,
     does_not_fit,
@@ -49,7 +53,17 @@ class PolicyRequests:
             return m.FolderPolicy("", None)
         found: m.FolderPolicy = await self._database.look(conversions.policy_of, request.folder)
         large = _large_chunk(leader, found.policy.scheme) if found.policy and peer.level >= LARGE_CHUNKS_LEVEL else 0
-        return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large)
+        fast_shards = leader.feature_level.has_fast_shards
+        return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large, fast_shards=fast_shards)
+
+    async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
+        """Raises BadRequest or UnknownRequest while a server is too old for them."""
+        leader = self._leading()
+        await leader.feature_level.require(FAST_SHARDS_LEVEL)
+        if older := _older_servers(leader):
+            raise BadRequest(f"{older[0]} is too old for shards with fast hashes", hint="upgrade all servers first")
+        await leader.feature_level.pin(FAST_SHARDS)
+        return m.Done()
 
     async def set(self, request: m.SetPolicy) -> m.Done:
         """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little room."""
@@ -104,11 +118,19 @@ class PolicyRequests:
         obstacle = review.obstacle[:500] if review.left else ""
         waiting, exposed = state.waiting_bytes(head.marked_bytes if head else 0)
         progress = waiting, is_walking or state.is_counting, obstacle
-        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, healing=_healing(leader))
+        features = leader.feature_level
+        offers = features.has(FAST_SHARDS_LEVEL) and not features.has_fast_shards and not _older_servers(leader)
+        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, "", _healing(leader), offers)
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
         return m.Schemes(await self._database.read(conversions.schemes, request.file_ids))
+
+
+def _older_servers(leader: Leader) -> list[str]:
+    """The chunk servers that have registered with this leader, and know no shards with fast hashes."""
+    entries = map(leader.services.roster.entry, leader.services.roster.numbers())
+    return [entry.record.name for entry in entries if entry is not None and 0 < entry.level < FAST_SHARDS_LEVEL]
 
 
 def _large_chunk(leader: Leader, scheme: Scheme) -> int:
@@ -156,19 +178,24 @@ def machines(leader: Leader) -> tuple[int, ...]:
     return tuple(sorted(disks.values(), reverse=True))
 
 
-def without_shards(answer: object) -> object:
-    """The answer for a client that does not know shards, and would take a coded chunk for a lost one.
-    Raises VersionMismatch."""
+def for_older_client(answer: object, level: int) -> object:
+    """The answer for a client that would take some coded chunks for lost or corrupt.  Raises VersionMismatch."""
+
+    def is_beyond(chunk: m.ChunkInfo | m.SurveyedChunk | None) -> bool:
+        if chunk is None or chunk.stripe is None:
+            return False
+        return level < SHARDS_LEVEL or any(is_fast(shard.sha256) for shard in chunk.stripe.shards)
+
     chunks: Iterable[m.ChunkInfo | m.SurveyedChunk] = ()
     match answer:
         case m.FilesOpened(files=files):  # it asks for the chunk of each such file by itself, and is refused then
-            return m.FilesOpened(tuple(m.OpenedFile(f.info, None) if f.chunk and f.chunk.stripe else f for f in files))
+            return m.FilesOpened(tuple(m.OpenedFile(f.info, None) if is_beyond(f.chunk) else f for f in files))
         case m.ChunkPage(chunks=chunks) | m.ChunkPageAt(answer=m.ChunkPage(chunks=chunks)):
             pass
         case m.RangeOpened(extents=extents):
             chunks = (chunk for extent in extents for chunk in extent.chunks)
         case m.SurveyPage(files=surveyed):
             chunks = (chunk for file in surveyed for chunk in file.chunks)
-    if any(chunk.stripe for chunk in chunks):
-        raise VersionMismatch("the file is erasure coded, and this client is too old to read it", hint="upgrade dfs")
+    if any(map(is_beyond, chunks)):
+        raise VersionMismatch("this client is too old to read the shards of the file", hint="upgrade dfs")
     return answer

@@ -5,8 +5,9 @@ Copies are committed by their primary.  Shards are committed by their writer, wi
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
@@ -14,7 +15,6 @@ from dfs.metaserver.apply.chunks.batches import NO_MAC
 from dfs.metaserver.apply.chunks.stripes import coded_policy
 from dfs.metaserver.apply.files.uploads import check_new, check_shape
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.reserved_ids import Granted
 from dfs.metaserver.requests import full_disks
 from dfs.metaserver.requests.uploads import check_receipts, check_replication
 from dfs.metaserver.services import Services
@@ -24,11 +24,22 @@ from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import FinishOutcome, UploadsFinished, UploadsGranted
-from dfs.protocol.redundancy import Policy, can_be_coded, follows_policy
+from dfs.protocol.redundancy import Policy, Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import FileId, Generation, NodeNumber, Target, check_name
 from dfs.runtime.locks import Lock
 
 MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
+
+
+@record
+class GrantedBatch:
+    """``files`` are those of a request that got an id, by their place in it.  With a ``scheme`` the targets are for
+    shards."""
+
+    targets: tuple[Target, ...]
+    quorum: int
+    scheme: Scheme | None
+    files: dict[int, tuple[commands.ReservedUpload, Generation]]
 
 
 class ReservedRequests:
@@ -44,35 +55,41 @@ class ReservedRequests:
         self._reserving = Lock()  # requests that need a new range at the same time share one
 
     async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
-        """A writer that offers shards gets disks for copies if there are too few for its scheme."""
         leader, config = self._leading(), self._services.config
+        batch = await self.grant(leader, request)
+        outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
+        for at, (reserved, generation) in batch.files.items():
+            leader.reserved_ids.remember(reserved)
+            outcomes[at] = m.UploadOutcome(m.GrantedUpload(FileId(reserved.file_id), generation, NO_MAC), None)
+        granted = UploadsGranted(leader.leases.lease_ms, batch.targets, batch.quorum, 0, tuple(outcomes), batch.scheme)
+        return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
+
+    async def grant(self, leader: Leader, request: m.ReserveUploads | m.StoreFiles) -> GrantedBatch:
+        """A writer that offers shards gets disks for copies if there are too few for its scheme."""
         await full_disks.check_members(leader)
         check_replication(request.replication)
         quorum = leader.write_quorum(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
-        outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
-        most = min(MAX_MEDIUM, request.chunk_size)
-        latest, fitting, policy = await self._database.look(_fitting, request, most, quorum, by_key=True)
+        latest, fitting, policy = await self._database.look(_fitting, request, quorum, by_key=True)
         leader.check()
         reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
         stripe = reservation.stripe(0, policy, length) if policy else ()
-        nodes = stripe or (reservation.chunk(0, request.replication, length) if fitting else ())
+        nodes = stripe or (reservation.chunk(0, request.replication, length) if length else ())
         entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
         targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
         ids: list[tuple[FileId, Generation]] = []
         try:
-            if fitting and len(targets) >= quorum:
+            if fitting and (len(targets) >= quorum or not length):
                 ids = await self._reserved_ids(leader, len(fitting), latest)
         finally:
             if not ids:
                 reservation.answered(())
-        shape, scheme = (request.chunk_size, request.replication, quorum, nodes), request.scheme if stripe else None
-        for at, (file_id, generation) in zip(fitting, ids, strict=False):
-            told = Granted((peer.user, peer.incarnation), generation, targets, scheme)
-            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]), told)
-            outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
-        granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes), scheme)
-        return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
+        shape = request.chunk_size, request.replication, quorum, nodes
+        files = {
+            at: (commands.ReservedUpload(file_id, *shape, request.uploads[at]), generation)
+            for at, (file_id, generation) in zip(fitting, ids, strict=False)
+        }
+        return GrantedBatch(targets, quorum, request.scheme if stripe else None, files)
 
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
         """Take ``count`` reserved ids, or none at all."""
@@ -93,7 +110,7 @@ class ReservedRequests:
         """
         leader = self._leading()
         command: commands.Command = request
-        if reserved := granted_for(leader, request.file_id, request.name):
+        if reserved := _granted_for(leader, request.file_id, request.name):
             command = commands.AbandonReserved(request.file_id, reserved.nodes)
         leader.reserved_ids.forget(request.file_id)
         return await self._database.propose(command, m.ReservedAborted)
@@ -117,14 +134,8 @@ class ReservedRequests:
         for upload in request.uploads:
             check_receipts(self._services.keys, upload.commit)
             chunk = upload.commit.chunk
-            files.append(commands.CodedFile(granted_for(leader, chunk.file_id, upload.name), chunk))
-        return await self.create_coded(leader, request.operation, files)
-
-    async def create_coded(
-        self, leader: Leader, operation: m.Operation, files: Sequence[commands.CodedFile]
-    ) -> UploadsFinished:
-        """Commit files whose shards are known to be durable."""
-        command = commands.CreateCodedFiles(operation, self._services.wall_ms(), tuple(files))
+            files.append(commands.CodedFile(_granted_for(leader, chunk.file_id, upload.name), chunk))
+        command = commands.CreateCodedFiles(request.operation, self._services.wall_ms(), tuple(files))
         finished = await self._database.propose(command, UploadsFinished)
         for file, outcome in zip(files, finished.outcomes, strict=False):
             if outcome is not FinishOutcome.STALE:  # else its abort will need the nodes
@@ -134,7 +145,7 @@ class ReservedRequests:
         return finished
 
 
-def granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:
+def _granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:
     """The upload that waits under this id.  Raises BadRequest if it has another name, because the rights were checked
     for the name in the request."""
     reserved = next(iter(leader.reserved_ids.pending([file_id])), None)
@@ -144,25 +155,28 @@ def granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpl
 
 
 def _fitting(
-    store: IKeyValueStore, request: m.ReserveUploads, most: int, quorum: int
+    store: IKeyValueStore, request: m.ReserveUploads | m.StoreFiles, quorum: int
 ) -> tuple[int, list[int], Policy | None]:
-    """The highest file id in use, the places of the parts of 1 to ``most`` bytes that could be committed now, and the
+    """The highest file id in use, the places of the parts of one chunk that could be committed now, and the
     policy by which their writer may code them.  Parts whose policy differs from the first one's are left out."""
     state, policies = Transaction.for_reading(store), {}
+    least = 0 if isinstance(request, m.StoreFiles) else 1
     for at, part in enumerate(request.uploads):
         try:
             check_name(part.name)
             check_new(state, part)
         except DFSError:
             continue  # these tables may be old, so the writer hears the reason from the log
-        if 0 < part.size <= most:
+        if least <= part.size <= min(MAX_MEDIUM, request.chunk_size):
             policies[at] = _policy(state, request, part, quorum) if request.scheme else None
     policy = next(iter(policies.values()), None)
     fitting = [at for at, each in policies.items() if each == policy]
     return state.head.incarnation << 48 | state.head.file_counter, fitting, policy
 
 
-def _policy(state: Transaction, request: m.ReserveUploads, part: m.NewUpload, quorum: int) -> Policy | None:
+def _policy(
+    state: Transaction, request: m.ReserveUploads | m.StoreFiles, part: m.NewUpload, quorum: int
+) -> Policy | None:
     if not (can_be_coded(0, part.size, part.name) and follows_policy(request.replication, part.spec)):
         return None
     policy = coded_policy(state, part.name, quorum)

@@ -43,7 +43,7 @@ from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.neighbours import NeighbourRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
-from dfs.metaserver.requests.policies import PolicyRequests, without_shards
+from dfs.metaserver.requests.policies import PolicyRequests, for_older_client
 from dfs.metaserver.requests.reserved import ReservedRequests
 from dfs.metaserver.requests.safety import SafetyRequests
 from dfs.metaserver.requests.sign_on import SignOnRequests
@@ -63,10 +63,9 @@ from dfs.protocol.interfaces import (
     IService,
     PeerInfo,
 )
-from dfs.protocol.limits import NEIGHBOUR_LEVEL
+from dfs.protocol.limits import FAST_SHARDS_LEVEL, NEIGHBOUR_LEVEL
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
-from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError
@@ -202,9 +201,9 @@ class MetaService:
             answer = await self._dispatch(peer, request, user)
             if isinstance(answer, m.UploadsGranted):
                 answer = await self._space.batch_with_advice(answer, user, peer.level)
-            if peer.level < SHARDS_LEVEL:
-                answer = without_shards(answer)
-            elif peer.level >= NEIGHBOUR_LEVEL and connection.is_local:
+            if peer.level < FAST_SHARDS_LEVEL:
+                answer = for_older_client(answer, peer.level)
+            if peer.level >= NEIGHBOUR_LEVEL and connection.is_local:
                 answer = self._neighbours.offer(request, answer)
             return await self._grants.add(peer, user, request, answer)
         except NoSpace as error:

@@ -65,6 +65,7 @@ from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *
 from dfs.protocol.messages.safety import *
+from dfs.protocol.messages.shared import *
 from dfs.protocol.messages.sign_on import *
 from dfs.protocol.messages.space import *
 from dfs.protocol.messages.trends import *

@@ -14,7 +14,7 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since, Text
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import (
     MAX_MEDIUM,
@@ -22,6 +22,7 @@ from dfs.protocol.limits import (
     MEDIUM_LEVEL,
     NEIGHBOUR_LEVEL,
     SHARD_BATCH_LEVEL,
+    SHARED_LEVEL,
     Hint,
     Sentence,
 )
@@ -32,7 +33,6 @@ from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
     PIECE,
-    FastHashes,
     FileId,
     Generation,
     Name,
@@ -68,7 +68,8 @@ class NewUpload:
 
 @record
 class CreateUploads:
-    """Begin uploads of small files, at most ``MAX_TOGETHER``.  All get the same targets."""
+    """Begin uploads of small files, at most ``MAX_TOGETHER``.  All get the same targets.  Only clients up to
+    0.4.0 send it."""
 
     operation: Operation
     chunk_size: U32
@@ -79,7 +80,7 @@ class CreateUploads:
 @record
 class ReserveUploads:
     """As CreateUploads, without a log entry: the commit of the chunk makes the file.  A part that is not granted has
-    no refusal either, and is asked for by CreateUploads.  So is one whose put failed, once its id is aborted.
+    no refusal either, and goes as a stream.  So does one whose put failed, once its id is aborted.
     ``scheme``: the writer offers to send shards of it."""
 
     chunk_size: U32
@@ -128,7 +129,8 @@ class UploadOutcome:
 class UploadsGranted:
     """
     The outcome for each upload of a batch, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the
-    grants to put expire at ``expires_ms``.  ``takes_shared``: the writer may try a PutShared.
+    grants to put expire at ``expires_ms``.  ``is_beside``: see UploadGranted.  ``takes_shared`` is never set; 0.4.0
+    offered another request by it.
     """
 
     lease_ms: U32
@@ -138,6 +140,7 @@ class UploadsGranted:
     outcomes: Annotated[tuple[UploadOutcome, ...], AtMost(MAX_TOGETHER)]
     scheme: Annotated[Scheme | None, Since(SHARD_BATCH_LEVEL)] = None
     takes_shared: Annotated[bool, Since(NEIGHBOUR_LEVEL)] = False
+    is_beside: Annotated[bool, Since(SHARED_LEVEL)] = False
 
 
 @record
@@ -343,37 +346,6 @@ class FinishCodedUploads:
 
     operation: Operation
     uploads: Annotated[tuple[CodedUpload, ...], AtMost(MAX_TOGETHER)]
-
-
-@record
-class SharedPiece:
-    """The checksums of a copy or a shard in shared memory."""
-
-    sha256: Sha256
-    crcs: Annotated[tuple[U32, ...], AtMost(MAX_MEDIUM // PIECE)]
-
-
-@record
-class SharedUpload:
-    """The file to which ReserveUploads granted this id.  ``pieces`` has one for all copies, or one for each shard."""
-
-    name: Name
-    file_id: FileId
-    sha256: Sha256
-    pieces: Annotated[tuple[SharedPiece, ...], AtMost(MAX_REPLICATION)]
-    fast_hashes: FastHashes = ()
-
-
-@record
-class PutShared:
-    """Store and commit files that have the same targets, all of them in the leader's process.  The shared memory
-    at ``memory`` has the first piece of each file, then the second of each, and so on.  An id can be named only once.
-
-    An answer without outcomes means that nothing was committed, and that the writer may send the files over sockets."""
-
-    operation: Operation
-    memory: Annotated[str, Text(128)]
-    uploads: Annotated[tuple[SharedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
 class FinishOutcome(enum.IntEnum):

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
@@ -79,7 +79,7 @@ MAX_PIECES = 2 * MAX_REPLICATION  # sources or outputs of one job
 @record
 class PieceOrder:
     """A copy or a shard that a job reads from ``target``, or writes there under ``grant``.  ``sha256`` is what it must
-    have; it is zeros for a shard that is written for the first time."""
+    have.  For a shard that is written for the first time it is zeros, with the tag of a fast hash if that is wanted."""
 
     index: U32
     target: Target
@@ -342,9 +342,11 @@ class PutChunk:
 @record
 class PutLabelled(PutChunk):
     """A PutChunk of a file whose name and shape the replicas are to know.  A client sends it where the grant stands for
-    a label (dfs.protocol.security.labels); ``written_ms`` counts in copies only."""
+    a label (dfs.protocol.security.labels); ``written_ms`` counts in copies only.  With ``has_fast_hash`` it is a shard,
+    and its stream ends with its fast hash (dfs.protocol.digests)."""
 
     description: Description
+    has_fast_hash: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
 
 
 @record
@@ -379,6 +381,16 @@ class GetChunk:
     length: U32
     grant: Readable = None
     from_disk: Annotated[bool, Since(7)] = False
+
+
+@record
+class LocateChunk:
+    """A client on the chunk server's machine asks where a replica lies.  Done means that it has to send a GetChunk."""
+
+    file_id: FileId
+    index: U32
+    generation: Generation
+    grant: Readable = None
 
 
 @record

@@ -20,6 +20,7 @@ from dfs.protocol.limits import (
     MAX_PATH,
     MAX_PLACEMENTS,
     NEIGHBOUR_LEVEL,
+    SHARED_LEVEL,
     Token,
 )
 from dfs.protocol.redundancy import Scheme
@@ -124,7 +125,8 @@ class Placement:
 
 @record
 class UploadGranted:
-    """The upload is the caller's while it renews the lease in time."""
+    """The upload is the caller's while it renews the lease in time.  ``is_beside``: the writer is on the leader's
+    machine, and the targets are in the leader's process.  So it may try dfs.protocol.messages.shared."""
 
     file_id: FileId
     epoch: U64
@@ -134,6 +136,7 @@ class UploadGranted:
     size: U64 | None
     degraded: bool
     placements: Annotated[tuple[Placement, ...], AtMost(MAX_PLACEMENTS)]
+    is_beside: Annotated[bool, Since(SHARED_LEVEL)] = False
 
 
 @record

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
+from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.redundancy import Policy, Scheme
 from dfs.protocol.values import FileId, Name
@@ -27,12 +27,19 @@ class FolderPolicy:
     """``folder`` is where the policy is set: "" if it is the default.  Without a policy stored files stay as they are,
     and new ones get three copies.  ``is_behind`` tells a writer of level 5 that many chunks wait for their conversion,
     so that it codes even short ones itself.  ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.
+    With ``fast_shards`` a writer gives each shard a fast hash in place of a SHA-256.
     """
 
     folder: Name
     policy: Policy | None
     is_behind: Annotated[bool, Since(5)] = False
     large_chunk: Annotated[U32, Since(6)] = 0
+    fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
+
+
+@record
+class UseFastShards:
+    """From now on new shards get a fast hash in place of a SHA-256.  It cannot be taken back."""
 
 
 @record
@@ -77,6 +84,7 @@ class Coding:
     :ivar exposed_bytes: those of ``waiting_bytes`` that survive fewer lost disks than their folder asks for.
     :ivar excess_bytes: of the stored files, about so many would not fit in the scheme that was asked about.
     :ivar advice: what else to do before that scheme is set, or "".  Only servers of format 3 give any.
+    :ivar offers_fast_shards: they are off, and the servers are ready for UseFastShards.
     """
 
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]
@@ -88,6 +96,7 @@ class Coding:
     excess_bytes: U64 = 0
     advice: Sentence = ""
     healing: HealingLeft = HealingLeft()
+    offers_fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
 
 
 @record

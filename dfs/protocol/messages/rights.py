@@ -79,7 +79,7 @@ def to_write(name: str, spec: FileSpec | None) -> Need:
     return ONLY_ADMIN if spec is not None and spec.provenance else WRITE, name
 
 
-def to_upload_all(request: m.CreateUploads | m.ReserveUploads) -> list[Need]:
+def to_upload_all(request: m.CreateUploads | m.ReserveUploads | m.StoreFiles) -> list[Need]:
     return [to_write(upload.name, upload.spec) for upload in request.uploads]
 
 

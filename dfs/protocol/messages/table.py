@@ -114,7 +114,8 @@ REQUESTS: dict[int, Entry] = {
     0x77: _client(
         m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
     ),
-    0x7E: _client(m.PutShared, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])),
+    0x208: _client(m.StoreFiles, m.FilesStored, changes(to_upload_all)),  # 0x7E before it
+    0x209: _client(m.StoreChunk, m.CommitOutcomes, needs(on_upload)),
     0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
     0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),
@@ -163,6 +164,7 @@ REQUESTS: dict[int, Entry] = {
     0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
     0x44: _client(m.GetPolicy, m.FolderPolicy, ANY_USER),
     0x45: _client(m.SetPolicy, m.Done, ADMIN_CHANGE),
+    0x20B: _client(m.UseFastShards, m.Done, ADMIN_CHANGE),
     0x46: _client(m.GetCoding, m.Coding, ADMIN_READ),
     0x4E: _client(m.GetSchemes, m.Schemes, needs(lambda r: [(READ, file_id) for file_id in r.file_ids])),
     0x70: _client(m.GetFolder, m.FolderInfo, needs(lambda r: [(ANY, Below(r.folder))])),
@@ -271,6 +273,7 @@ REQUESTS: dict[int, Entry] = {
     0x48: _bulk(m.PutChunks, m.ChunksWritten),
     0x4F: _bulk(m.PutShards, m.ChunksWritten),
     0x49: _bulk(m.GetChunks, m.ChunksHead),
+    0x20A: _bulk(m.LocateChunk, (m.ReplicaPlace, m.Done)),
     0x4C: _bulk(m.GetChunkMetrics, m.Metrics),
     # between servers
     0x20: _server(m.Register, m.Registered, CHUNK_SERVERS),
@@ -395,6 +398,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x1C1: m.TablesOpened,
     0x1C2: m.TablesPiece,
     0x1C8: m.LineageReport,
+    0x1D0: m.FilesStored,
+    0x1D1: m.ReplicaPlace,
     0x260: m.ImportNotePage,
 }
 

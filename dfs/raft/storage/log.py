@@ -109,7 +109,7 @@ class Log:
         segment = self._tail()
         seed = segment.header.checksum
         pieces, link = encode_batch(seed, self._link, self._next_batch, cut, known, entries)
-        segment.append(pieces, self._end)
+        segment.append(pieces, self._end, self._allocated)
         end = self._end + length
         self._spans.append(segment.header.sequence, self._end, end, cut, len(entries))
         self._end, self._link = end, link

@@ -7,7 +7,8 @@ only when the one before is durable to its end.  So:
 
 * A bad batch is a *torn tail* if it is in the last segment and no sector behind
   it holds a valid batch header of this segment: the write that was under way
-  at the crash.  It was never acknowledged.  It is erased, durably.
+  at the crash.  It was never acknowledged.  It is erased, durably.  So is the filler that
+  lies ahead of the last batch (dfs.disk.preallocation.fill_ahead).
 * A bad batch with a valid batch header anywhere behind it, or in a segment that
   is not the last, was durable once: *corruption*.  The node stops with
   StorageCorrupt and changes nothing on disk.

@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.preallocation import fill_ahead
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.messages import Entry
 from dfs.raft.storage.log_format import (
@@ -88,10 +89,13 @@ class Segment:
             raise
         return cls(file, header)
 
-    def append(self, pieces: list[bytes], offset: int) -> None:
-        """One write and one sync: durable when it returns.  Raises NoSpace before anything is durable, SyncFailed."""
+    def append(self, pieces: list[bytes], offset: int, allocated: int) -> None:
+        """One write and one sync: durable when it returns.  Raises NoSpace before anything is durable, SyncFailed.
+
+        :param allocated: the bytes that the file holds already.  Filler takes no others.
+        """
         try:
-            self.file.pwrite(pieces, offset)
+            fill_ahead(self.file, offset, offset + self.file.pwrite(pieces, offset), allocated)
         except DiskFull as error:
             raise NoSpace(f"no space to append to the log: {error}") from error
         self.file.sync()

@@ -6,13 +6,13 @@ acknowledgement is compared with the disks when its client hears it.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterator
 
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.metaserver.tables import queries
+from dfs.protocol.digests import matches
 from dfs.protocol.values import chunk_id
 from dfs.simulation.checks.durability import DurabilityCheck
 from dfs.simulation.cluster.cluster import DATA
@@ -62,7 +62,7 @@ class AcknowledgedCheck:
         """Whether a chunk server's disk would still have the chunk after a power cut."""
         disk, record = self._cluster.chunks[node].host.disk, chunk.record
         return any(
-            hashlib.sha256(durable_part(disk, path, start, record.length)).digest() == record.sha256
+            matches(durable_part(disk, path, start, record.length), record.sha256)
             for path, start in self._places(node, chunk)
         )
 

@@ -17,12 +17,12 @@ Coded chunks have invariants of their own: :mod:`dfs.simulation.checks.shards`.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Container
 
 from dfs.chunkserver.files.paths import Layout
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.tables import queries
+from dfs.protocol.digests import matches
 from dfs.protocol.values import chunk_id
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
@@ -32,7 +32,7 @@ from dfs.simulation.checks.shards import ShardCheck, unconverted
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.checks.walks import walks_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
-from dfs.simulation.cluster.disk_view import paths, peek_part, sum_of
+from dfs.simulation.cluster.disk_view import begins_with, paths, peek_part
 from dfs.simulation.cluster.inspection import (
     Chunk,
     committed_chunks,
@@ -232,15 +232,15 @@ class DurabilityCheck:
     def holds(self, node: str, chunk: Chunk) -> bool:
         """Whether a chunk server's disk has exactly the recorded bytes under this generation."""
         disk, record = self.cluster.chunks[node].host.disk, chunk.record
-        return sum_of(disk, self.path(chunk), record.length) == record.sha256 or any(
-            len(content) == record.length and hashlib.sha256(content).digest() == record.sha256
+        return begins_with(disk, self.path(chunk), record.length, record.sha256) or any(
+            len(content) == record.length and matches(content, record.sha256)
             for content in self._packed.contents(disk, chunk.ref)
         )
 
     def _content(self, node: str, chunk: Chunk) -> bytes | None:
         disk, record = self.cluster.chunks[node].host.disk, chunk.record
         found = peek_part(disk, self.path(chunk), 0, record.length), *self._packed.contents(disk, chunk.ref)
-        return next((content for content in found if hashlib.sha256(content).digest() == record.sha256), None)
+        return next((content for content in found if matches(content, record.sha256)), None)
 
     async def settled(self, timeout: float) -> None:
         """Wait until the cluster is whole; a violation if it is not within ``timeout`` virtual seconds."""

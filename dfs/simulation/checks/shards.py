@@ -17,7 +17,7 @@ from dfs.codec import erasure
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions, queries, schema
 from dfs.metaserver.tables.records import FileState
-from dfs.protocol.digests import fast_hash_of
+from dfs.protocol.digests import fast_hash_of, matches
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import chunk_of, follows_policy, is_shard, position_of
 from dfs.simulation.cluster.inspection import Chunk, committed_chunks
@@ -75,7 +75,7 @@ def _wrong(shards: list[Chunk], found: dict[int, bytes], coded: queries.CodedChu
         return f"the shards {sorted(found)} beside {shards[0]} do not give their chunk"
     right = erasure.encode(chunk, coded.scheme.data, range(len(shards)), erasure.portable)
     for shard, content in zip(shards, right, strict=True):
-        if shard.record.committed and hashlib.sha256(content).digest() != shard.record.sha256:
+        if shard.record.committed and not matches(content, shard.record.sha256):
             return f"{shard} is not what the formula gives"
     fast = coded.record.fast_hashes
     if len(fast) == coded.scheme.data and fast != tuple(fast_hash_of([each]) for each in right[: len(fast)]):

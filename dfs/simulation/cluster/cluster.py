@@ -65,6 +65,7 @@ class ClusterSettings:
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
     :ivar short_ways: the servers count as one process, and the clients as programs on its machine.
+    :ivar fast_shards: see MetaConfig.
     """
 
     meta_nodes: int = 3
@@ -102,6 +103,7 @@ class ClusterSettings:
     scrubs_tables: bool = True
     capacity: int = 1 << 40
     short_ways: bool = False
+    fast_shards: bool = True
 
 
 class HostDown(Exception):
@@ -358,6 +360,7 @@ class SimulatedCluster:
                 cluster_key=read_key_file(disk, KEY_FILE),
                 store="memory",
                 protect=True,
+                fast_shards=settings.fast_shards,
                 lowers_quorum=settings.lowers_quorum,
                 heartbeat_interval=settings.heartbeat_interval,
                 suspect_after=settings.suspect_after,

@@ -5,11 +5,11 @@ Encrypted files are seen decrypted, but by :func:`peek`, which gives what a thie
 
 from __future__ import annotations
 
-import hashlib
 from contextlib import closing
 
 from dfs.disk.encrypted import EncryptedFile
 from dfs.disk.interfaces import IDisk
+from dfs.protocol.digests import hash_of, is_fast, matches
 from dfs.simulation.cluster.decrypted import StoredBytes, view
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.folders import Folder
@@ -28,12 +28,17 @@ def peek_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes
     return view(disk, inode).pread(length, offset) if isinstance(inode, Inode) else b""
 
 
-def sum_of(disk: SimulatedDisk, path: str, length: int) -> bytes:
-    """SHA-256 of a file's first ``length`` bytes; b"" if the file is shorter or missing."""
+_HASHES = {fast: lambda content, fast=fast: hash_of([content], fast) for fast in (False, True)}
+
+
+def begins_with(disk: SimulatedDisk, path: str, length: int, recorded: bytes) -> bool:
+    """Whether a file's first ``length`` bytes have this hash."""
     inode = disk.tree.find(path)
-    if isinstance(inode, Inode) and isinstance(file := view(disk, inode), EncryptedFile):
-        return hashlib.sha256(file.pread(length, 0)).digest() if file.size() >= length else b""
-    return inode.sum(length) if isinstance(inode, Inode) and len(inode.content) >= length else b""
+    if not isinstance(inode, Inode):
+        return False
+    if isinstance(file := view(disk, inode), EncryptedFile):
+        return file.size() >= length and matches(file.pread(length, 0), recorded)
+    return len(inode.content) >= length and inode.sum(length, _HASHES[is_fast(recorded)]) == recorded
 
 
 def durable_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes:

@@ -3,7 +3,6 @@ fails."""
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Container, Iterator
 from weakref import WeakKeyDictionary
 
@@ -14,6 +13,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, Place, RecordHead
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.chunkserver.store.index import ListedReplica
+from dfs.protocol.digests import hash_of, matches
 from dfs.protocol.values import ChunkRef, chunk_id
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
 from dfs.simulation.cluster.disk_view import length_of, overwrite, paths, peek_part
@@ -109,9 +109,9 @@ def stored(disk: SimulatedDisk, cluster_id: bytes) -> list[StoredReplica]:
 
 
 def _is_whole(disk: SimulatedDisk, path: str, start: int, length: int) -> bool:
-    """Whether the footer behind these bytes names their SHA-256."""
-    sha256 = hashlib.sha256(peek_part(disk, path, start, length)).digest()
-    return sha256 in peek_part(disk, path, start + length, footer.footer_length(length) + footer.MAX_DESCRIPTION)
+    """Whether the footer behind these bytes names their hash."""
+    behind = peek_part(disk, path, start + length, footer.footer_length(length) + footer.MAX_DESCRIPTION)
+    return any(hash_of([peek_part(disk, path, start, length)], fast) in behind for fast in (False, True))
 
 
 class ReplicaView:
@@ -147,7 +147,7 @@ class ReplicaView:
         for each in self.stored(node):
             if each.sha256 is not None and (each.path, each.start) not in listed:
                 content = peek_part(disk, each.path, each.start, each.size)
-                left += [f"{each.path} {each.start}"] if hashlib.sha256(content).digest() == each.sha256 else []
+                left += [f"{each.path} {each.start}"] if matches(content, each.sha256) else []
         return left
 
     def orphans(self, node: str, living: Container[str]) -> list[str]:

@@ -1,11 +1,23 @@
-"""The fast hashes by which readers check data shards (S60).  The invariants compare each with its shard."""
+"""Fast hashes of shards, alone or beside a SHA-256 (S60).  The invariants compare each with its shard."""
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from dfs.client.api import Client
-from dfs.simulation.scenarios.coded_batches import warmed
+from dfs.protocol.digests import is_fast
+from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
+
+SCRUB = 10.0  # seconds for a pass
+UPGRADED = evolve(SIX, fast_shards=False)
+
+
+async def kinds(client: Client, name: str) -> set[bool]:
+    """Whether the shards of a file are known by their fast hashes."""
+    stripes = [chunk.stripe async for chunk in client.chunks(await client.stat(name))]
+    return {is_fast(shard.sha256) for stripe in stripes if stripe for shard in stripe.shards}
 
 
 async def counts(env: Environment, client: Client) -> set[int]:
@@ -32,7 +44,29 @@ async def plainly(env: Environment) -> None:
     await env.check_readable()
 
 
+async def both_kinds(env: Environment) -> None:
+    """An upgraded cluster turns fast shards on.  Older and newer files are scrubbed, rebuilt and converted."""
+    _, client = await warmed(env)
+    await env.put("d/before", CHUNK + 70_001)
+    check((await client.folders.coding()).offers_fast_shards, "fast shards are not offered")
+    await client.folders.use_fast_shards()
+    await put_all(env, client, [MEDIUM, 2 * CHUNK], "d/after/")
+    for name in env.stored:
+        check(await kinds(client, name) == {"after" in name}, f"{name} has shards of the wrong kind")
+    env.durability.damaged = {"chunk-1"}
+    for replica in env.replicas.stored("chunk-1"):
+        replica.rot(env.cluster.chunks["chunk-1"].host.disk, 77)
+    await env.sleep(SCRUB + 5.0)
+    await converted(env, None)
+    check(await kinds(client, "d/before") == {False}, "a shard that was rebuilt has another kind of hash")
+    await converted(env, "3+2")
+    check(await kinds(client, "d/before") == {True}, "a conversion gives no fast hashes")
+    await env.check_readable()
+    check(not await findings(env), "fsck finds fault with a healed cluster")
+
+
 SCENARIOS = (
-    Scenario("S60", "fast hashes follow the scheme", through_schemes, SIX),
-    Scenario("S60", "files are read by their fast hashes", plainly, SIX),
+    Scenario("S60", "fast hashes follow the scheme", through_schemes, UPGRADED),
+    Scenario("S60", "files are read by their fast hashes", plainly, UPGRADED),
+    Scenario("S60", "shards of both kinds", both_kinds, evolve(UPGRADED, scrub_period=SCRUB)),
 )

@@ -10,14 +10,31 @@ from twisted.internet.defer import Deferred
 from dfs.client.api import Client, use_disk_keys
 from dfs.client.context import local_files, shared_memory
 from dfs.metaserver.requests.neighbours import PATIENCE
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, PING_INTERVAL
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coded_uploads import delete_all, forms
-from dfs.simulation.scenarios.coding import SIX, findings
+from dfs.simulation.scenarios.coding import SIX, converted, findings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
 BESIDE = evolve(SIX, short_ways=True)
 LENGTHS = 1, 4096, MAX_SMALL, MAX_SMALL + 1, MEDIUM, (1 << 20) + 3, MAX_MEDIUM
+LONG = 512 << 10  # a chunk size whose shards are not small
+
+
+async def beside(env: Environment) -> Client:
+    """Its first upload, ``d/0``, has told it that the servers are beside it, and the second has used shared memory."""
+    _, client = await warmed(env)
+    await put_all(env, client, [MEDIUM], "d/shared/")
+    return client
+
+
+async def power_cut(env: Environment) -> None:
+    """Of all servers.  The client finds out that its connections have ended."""
+    for node in env.cluster.nodes.values():
+        node.crash()
+    env.cluster.start()
+    await env.cluster.wait_ready()
+    await env.sleep(PING_INTERVAL)
 
 
 async def opened_by_reads(env: Environment, client: Client, names: list[str]) -> int:
@@ -30,23 +47,51 @@ async def opened_by_reads(env: Environment, client: Client, names: list[str]) ->
 
 async def every_length(env: Environment) -> None:
     """Copies and shards go through shared memory, survive a power cut, and are read from the servers' files."""
-    machine, (_, client) = env.cluster.machine, await warmed(env)
+    machine, client = env.cluster.machine, await beside(env)
     for length in LENGTHS:
         for prefix, pieces in (f"d/{length}/", 6 if length > MAX_SMALL else 3), (f"copies/{length}/", 3):
             before = machine.copied
             await put_all(env, client, [length], prefix)
             check(machine.copied - before == pieces, f"{machine.copied - before} servers read the memory for {prefix}")
-    for node in env.cluster.nodes.values():
-        node.crash()
-    env.cluster.start()
-    await env.cluster.wait_ready()
-    await env.sleep(shared_memory.IDLE)
+    await power_cut(env)
     check(not machine.memories, "an idle client keeps its shared memory")
     for name in env.stored:
         opened, wanted = await opened_by_reads(env, client, [name]), 4 if await forms(client, name) == "s" else 1
         check(opened == wanted, f"{opened} files were opened for {name}")
     check(not await findings(env), "fsck finds fault with what came from shared memory")
     await delete_all(env)
+
+
+async def long_files(env: Environment) -> None:
+    """Each chunk is one request, and each piece is read from its server's file.  Empty files need no memory."""
+    machine, client = env.cluster.machine, await beside(env)
+    for prefix, pieces in ("d/long/", 6), ("copies/long/", 3):
+        before, name = machine.copied, f"{prefix}0"
+        env.stored[name] = env.content(2 * LONG + 300_001)
+        await client.upload(env.stored[name], name, chunk_size=LONG)
+        check(machine.copied - before == 3 * pieces, f"{machine.copied - before} servers read the memory for {prefix}")
+        result = await client.download(name, f"/{pieces}")
+        check(result.short_circuit == result.size, f"{result.short_circuit} bytes of {name} came from files")
+    await put_all(env, client, [0], "d/empty/")
+    check(not await findings(env), "fsck finds fault with what came from shared memory")
+    await power_cut(env)
+    await env.check_readable()
+
+
+async def long_file_meets_trouble(env: Environment) -> None:
+    """A chunk whose disk hangs goes over sockets, and a damaged one is read from its servers."""
+    _, client = await warmed(env)
+    known, disk = env.replicas.all_names(), env.cluster.chunks["chunk-3"].host.disk
+    disk.freeze()
+    env.stored["d/long"] = env.content(2 * LONG)
+    await client.upload(env.stored["d/long"], "d/long", chunk_size=LONG)
+    disk.thaw()
+    await converted(env, None)
+    env.durability.damaged = {"chunk-1"}
+    for replica in env.replicas.stored("chunk-1"):
+        if replica.name not in known["chunk-1"]:
+            replica.rot(env.cluster.chunks["chunk-1"].host.disk, 77)
+    check(bool(await opened_by_reads(env, client, ["d/long"])), "no file was opened")
 
 
 async def other_machine(env: Environment) -> None:
@@ -59,7 +104,7 @@ async def other_machine(env: Environment) -> None:
 
 async def without_the_key(env: Environment) -> None:
     """A client that lacks the disk key still writes through shared memory, and leaves reading to the servers."""
-    _, client = await warmed(env)
+    client = await beside(env)
     use_disk_keys(client, None)
     check(not await opened_by_reads(env, client, ["d/0"]), "an encrypted file was opened without its key")
     check(env.cluster.machine.copied, "shared memory was not used")
@@ -67,7 +112,7 @@ async def without_the_key(env: Environment) -> None:
 
 async def memory_unreadable(env: Environment) -> None:
     """The servers cannot read the memory, as when they run as another user.  It is tried again after a minute."""
-    machine, (_, client) = env.cluster.machine, await warmed(env)
+    machine, client = env.cluster.machine, await beside(env)
     before = machine.copied
     machine.memories.clear()
     for prefix in ("d/refused/", "d/held off/"):
@@ -79,13 +124,16 @@ async def memory_unreadable(env: Environment) -> None:
 
 
 async def late_server(env: Environment) -> None:
-    """One server reads the memory only when another file is in it.  It stores nothing of that under the first id."""
+    """One server reads the memory late, when other bytes are in it.  It stores none of them."""
     _, client = await warmed(env)
-    env.cluster.chunks["chunk-3"].host.pause(PATIENCE + 1.0)
+    (disk := env.cluster.chunks["chunk-3"].host.disk).freeze()
     began, first = env.world.clock.now, Deferred.fromCoroutine(put_all(env, client, [MEDIUM], "d/first/"))
-    await env.sleep(PATIENCE + 0.5)
+    await env.sleep(PATIENCE / 2)
     (memory,) = env.cluster.machine.memories.values()
-    memory.write([memoryview(env.content(len(memory.content)))])
+    await env.sleep(PATIENCE / 2 + 0.5)
+    check(not env.cluster.machine.memories, "a memory that a server may still read is used again")
+    memory.view[-2 * MEDIUM :] = env.content(2 * MEDIUM)
+    disk.thaw()
     await first
     check(env.world.clock.now - began < PATIENCE + 5.0, f"the upload took {env.world.clock.now - began:.1f} s")
     check(not await findings(env), "fsck finds fault with the file")
@@ -145,10 +193,13 @@ async def damaged(prefix: str, env: Environment) -> None:
     assert file._placed is not None
     node = file._placed.places[0].node
     (replica,) = [each for each in env.replicas.stored(node) if each.name not in known[node]]
+    env.durability.damaged = {node}
     replica.rot(env.cluster.chunks[node].host.disk, 77)
     before = env.cluster.machine.opened
     check(await file.read() == env.stored[name], "damaged bytes were returned")
     check(env.cluster.machine.opened > before, "the damaged file was not read")
+    if await forms(client, name) == "s":  # the read of a copy may have gone to another server
+        await converted(env)
 
 
 async def unreadable(env: Environment) -> None:
@@ -165,6 +216,8 @@ async def unreadable(env: Environment) -> None:
 
 SCENARIOS = (
     Scenario("S83", "files of every length take the short ways", every_length, BESIDE),
+    Scenario("S83", "long files take the short ways", long_files, BESIDE),
+    Scenario("S83", "a long file meets trouble", long_file_meets_trouble, evolve(BESIDE, patience=30.0)),
     Scenario("S83", "a client on another machine", other_machine, BESIDE),
     Scenario("S83", "a client without the disk key", without_the_key, evolve(BESIDE, encrypted=True)),
     Scenario("S83", "shared memory cannot be read", memory_unreadable, BESIDE),

@@ -11,8 +11,8 @@ durable, never these (S31; Rebello et al., ATC 2020), though they are read until
 
 from __future__ import annotations
 
-import hashlib
 import random
+from collections.abc import Callable
 
 from attrs import define
 
@@ -53,7 +53,7 @@ class Inode:
         self.modified = 0.0
         self.reserved = self._synced_reserved = 0
         self._changes: list[Change] = []
-        self._sums: dict[int, bytes] = {}
+        self._sums: dict[object, bytes] = {}
         self._hidden: dict[int, int] = {}
 
     @property
@@ -66,11 +66,11 @@ class Inode:
         """Some change may be undone by a crash."""
         return bool(self._changes)
 
-    def sum(self, length: int) -> bytes:
-        """SHA-256 of the first bytes, for those who look again and again: worked out once until they change."""
-        found = self._sums.get(length)
+    def sum(self, length: int, hash_of: Callable[[memoryview], bytes]) -> bytes:
+        """A hash of the first bytes, for those who look again and again: worked out once until they change."""
+        found = self._sums.get((length, hash_of))
         if found is None:
-            found = self._sums[length] = hashlib.sha256(memoryview(self.content)[:length]).digest()
+            found = self._sums[length, hash_of] = hash_of(memoryview(self.content)[:length])
         return found
 
     def overwrite(self, offset: int, content: bytes) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Sequence
+import mmap
 from contextlib import closing
 from typing import Any
 
@@ -17,13 +17,9 @@ from dfs.simulation.world.host import SimulatedHost
 
 @implementer(ISharedMemory)
 class SimulatedMemory:
-    def __init__(self, machine: SimulatedMachine, address: str) -> None:
-        self.address, self.content = address, bytearray()
+    def __init__(self, machine: SimulatedMachine, address: str, length: int) -> None:
+        self.address, self.view = address, memoryview(mmap.mmap(-1, length, mmap.MAP_PRIVATE))
         self._machine = machine
-
-    def write(self, pieces: Sequence[memoryview]) -> None:
-        joined = b"".join(pieces)
-        self.content[: len(joined)] = joined
 
     def close(self) -> None:
         self._machine.memories.pop(self.address, None)
@@ -79,16 +75,16 @@ class SimulatedMachine:
         host.disk.machine = self
         host.world.network.loopback.add(host.ip)
 
-    def share_memory(self) -> SimulatedMemory:
+    def share_memory(self, length: int) -> SimulatedMemory:
         self._shared += 1
-        memory = self.memories[f"memory {self._shared}"] = SimulatedMemory(self, f"memory {self._shared}")
+        memory = self.memories[f"memory {self._shared}"] = SimulatedMemory(self, f"memory {self._shared}", length)
         return memory
 
-    def read_memory(self, address: str, length: int, offset: int) -> bytes:
-        if address not in self.memories or len(self.memories[address].content) < offset + length:
+    def map_memory(self, address: str) -> memoryview:
+        if address not in self.memories:
             raise NotFound("shared memory", "it is gone", errno.ENOENT)
         self.copied += 1
-        return bytes(self.memories[address].content[offset : offset + length])
+        return self.memories[address].view.toreadonly()
 
     def disk_of(self, server: str) -> Any:
         return ForeignDisk(self, self._hosts[server])

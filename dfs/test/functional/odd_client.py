@@ -3,7 +3,6 @@
 # ruff: noqa: T201 - the test reads what is printed
 
 import hashlib
-import os
 import sys
 
 from twisted.internet import task
@@ -17,8 +16,6 @@ from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.pool import BulkPool
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.keys import KeyRing, read_key_file
-from dfs.protocol.short_circuit import ReaderProof, encode_question, proof_of, socket_name
-from dfs.protocol.values import ChunkRef
 
 
 async def passes(doing):
@@ -30,30 +27,29 @@ async def passes(doing):
 
 
 async def wrong_grants(fs, other, keys):
-    """Print what a chunk server serves to GetChunk, GetChunks and on its UNIX socket."""
+    """Print what a chunk server serves to GetChunk, GetChunks and LocateChunk."""
     context, file_id = fs._context, (await fs.stat("file")).file_id
     chunk, theirs = [(await c._context.ask(m.ListChunks(file_id, 0, 1), m.ChunkPage)).chunks[0] for c in (fs, other)]
     replica, ids, ticket = chunk.replicas[0], (file_id, 0, chunk.generation), await context.pool.ticket()
     guest = BulkPool(context.runtime, context.pool.identity)
-    for case, pool, grant, uid in (
-        ("own", context.pool, chunk.grant, os.geteuid()),
-        ("other-uid", context.pool, chunk.grant, os.geteuid() + 1),
-        ("none", context.pool, None, os.geteuid()),
-        ("another's", context.pool, theirs.grant, os.geteuid()),
-        ("expired", context.pool, keys.sign_read(ticket.claim.session, file_id, 1), os.geteuid()),
-        ("guest", guest, chunk.grant, os.geteuid()),
+    for case, pool, grant in (
+        ("own", context.pool, chunk.grant),
+        ("none", context.pool, None),
+        ("another's", context.pool, theirs.grant),
+        ("expired", context.pool, keys.sign_read(ticket.claim.session, file_id, 1)),
+        ("guest", guest, chunk.grant),
     ):
-        served, ref = [], ChunkRef(*ids)
+        served = []
         for request in (m.GetChunk(*ids, 0, 10, grant), m.GetChunks((m.WantedChunk(*ids, grant),))):
             connection, sink = await pool.acquire(replica.address), Collector()
             if await passes(connection.open_get(request, sink, 30)):
                 await sink.done
                 served.append(type(request).__name__)
             pool.release(connection)
-        mac = proof_of(bytes(32) if pool is guest else ticket.secret, replica.node, uid, ref)
-        question = encode_question(ref, grant and ReaderProof(ticket.claim, grant, mac))
-        if RealDisk().ask_for_file(socket_name(keys.cluster, replica.node), question, 30):
-            served.append("socket")
+        connection = await pool.acquire(replica.address)
+        if await passes(connection.call(m.LocateChunk(*ids, grant), 30)):
+            served.append("LocateChunk")
+        pool.release(connection)
         print(case, *served)
 
 

@@ -9,8 +9,7 @@ from dfs.test.functional.cluster import RealClusterCase
 
 MIB = 1 << 20
 SERVED = """\
-own GetChunk GetChunks socket
-other-uid GetChunk GetChunks
+own GetChunk GetChunks LocateChunk
 none
 another's
 expired

@@ -38,7 +38,7 @@ class ReadOnlyTests(ServeCase):
         self.assertIsNone(served.process.poll(), served.errors)
         start = json.loads(served.out)
         self.assertRegex(start["state"], r"read-only, in their state of \d{4}-.* All files can be read")
-        return served, {"DFS_LOGIN": start["login"], "DFS_SHORT_CIRCUIT": "off"}
+        return served, {"DFS_LOGIN": start["login"]}
 
     def upload_in_console(self, there: dict[str, str]) -> str:
         """Returns the answer."""

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.footer import BadFooter, Footer
+from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.values import PIECE, Description, FileId, Generation, Label
 
 SAMPLE = Footer(bytes(range(16)), FileId(7), 3, Generation(11), PIECE + 1, 42, b"h" * 32, (0x01020304, 0xFFFEFDFC))
@@ -106,10 +107,16 @@ class FooterTests(SynchronousTestCase):
         self.assertEqual(self.assertRaises(BadFooter, footers.decode, b"", 0).reason, "empty")
         self.assertEqual(self.assertRaises(BadFooter, footers.decode, bytes(5000), 5000).reason, "zeros")
 
+    def test_fast_hash(self) -> None:
+        """A shard with a fast hash has a version at which 0.4.0 refuses to start, and sees no rot (S39)."""
+        shard = evolve(NAMED, sha256=bytes(16) + FAST_TAG)
+        encoded = footers.encode(shard)
+        self.assertEqual((encoded[0], footers.decode(encoded, shard.length + len(encoded))), (3, shard))
+
     def test_other_version(self) -> None:
         """A footer of another version is refused, not guessed at (S39)."""
         for footer in (SAMPLE, NAMED):
-            error = self.refused(b"\x03" + footers.encode(footer)[1:-4])
+            error = self.refused(b"\x04" + footers.encode(footer)[1:-4])
             self.assertEqual(error.reason, "version")
 
     def refused(self, body: bytes) -> BadFooter:

@@ -65,7 +65,7 @@ class LookTests(LookingCase):
         head = segment_format.decode_head(segment.pread(BODY, place.offset), place, None)
         assert head is not None
         segment.pwrite([segment_format.encode_head(evolve(head, kind=ASIDE))], place.offset)
-        end = segment.size()
+        end = self.offset(2) + segment_format.PAGE
         body = body_of(CLUSTER, small(6), 9)
         torn = evolve(
             head, place=segment_format.Place(1, end), group=end, held=small(6).held(9), body=len(body), nonce=nonce

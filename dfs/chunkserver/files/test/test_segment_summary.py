@@ -40,6 +40,7 @@ class SummaryTests(PackedCase):
     def setUp(self) -> None:
         super().setUp()
         self.put(1, 2, 3)
+        self.run_now(self.store.packed.abandon(1))
         self.restart()
 
     def summary(self) -> bytes:

@@ -37,13 +37,12 @@ class AheadTests(StoreCase):
         self.assertEqual(self.threads.waiting, [])
 
     def test_hashed_once(self) -> None:
-        """What was read ahead is in the digest that was named with it, once: the sum is that of all bytes (S11)."""
+        """What was read ahead is in its digest, once: the sum is that of all bytes (S11)."""
         self.put()
-        digest = hashlib.sha256()
-        wanted = WantedRange(0, len(CONTENT), digest)
+        wanted = WantedRange(0, len(CONTENT), is_hashed=True)
         reading = self.successResultOf(Deferred.fromCoroutine(self.store.open_reader(REF, wanted)))
-        self.successResultOf(Deferred.fromCoroutine(reading.read(0, READ, digest)))
-        self.assertEqual(digest.digest(), hashlib.sha256(CONTENT).digest())
+        self.successResultOf(Deferred.fromCoroutine(reading.read(0, READ, reading.digest)))
+        self.assertEqual(reading.digest.digest(), hashlib.sha256(CONTENT).digest())
 
     def test_more_than_one_call_reads(self) -> None:
         """Of what is longer than one call reads the rest comes from the disk, as ever."""

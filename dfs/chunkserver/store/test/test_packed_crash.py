@@ -20,6 +20,7 @@ from dfs.chunkserver.store.test.test_crash import DyingThreads, keeper_of
 from dfs.chunkserver.test.fakes import CLUSTER, encrypted_disk, put, sha256_of
 from dfs.chunkserver.test.packed import ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskError
+from dfs.disk.preallocation import FILLER
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk, SimulatedFile
 
@@ -318,7 +319,7 @@ class ScanTests(SynchronousTestCase):
         """A segment that was cut at any byte has every replica before the cut (S09, S10)."""
         for length in range(len(self.content) - 1, -1, -7):
             self.file.truncate(length)
-            last = (length - BODY - 300 - 112) // PAGE  # 112: the footer
+            last = min(5, (length - BODY - 300 - 112) // PAGE)  # 112: the footer
             self.assertEqual(self.good(), list(range(1, last + 1)), length)
 
     def test_zeros(self) -> None:
@@ -331,6 +332,14 @@ class ScanTests(SynchronousTestCase):
             self.assertEqual([*found.damaged, *found.torn], [page * PAGE])
             self.assertEqual(bool(found.torn), page >= 4)
             self.file.pwrite([self.content[page * PAGE : (page + 1) * PAGE]], page * PAGE)
+
+    def test_filler(self) -> None:
+        """It is a clean end.  Zeros in its place are not, nor are records that were zeroed or torn before it (S10)."""
+        self.assertEqual((self.content[6 * PAGE :], self.scan().gone), (FILLER[: 2 * PAGE], 2 * PAGE))
+        for first, pages in (6, bytes(2 * PAGE)), (5, bytes(PAGE)), (4, bytes(4 * PAGE)), (4, FILLER[:PAGE]):
+            self.file.pwrite([pages], first * PAGE)
+            self.assertEqual((self.scan().torn, self.good()[: first - 1]), ([first * PAGE], [*range(1, first)]))
+            self.file.pwrite([self.content], 0)
 
     def test_stranger_inside(self) -> None:
         """Bytes in a chunk that look like a record are none."""

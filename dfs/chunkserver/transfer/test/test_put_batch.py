@@ -140,12 +140,12 @@ class MediumTests(BatchCase):
         self.contents = [content_of(length, at) for at, length in enumerate((65_537, 1 << 20, 1_100_000, 7))]
 
     def test_stored(self) -> None:
-        """Each is stored with its own bytes."""
+        """Each is packed with its own bytes."""
         put = self.put(0, quorum=1)
         self.send(put)
         self.assertEqual(self.codes(put), [0] * 4)
         refs = [ChunkRef(FileId(number), 0, Generation(9)) for number in (1, 2, 3, 4)]
-        self.assertEqual([self.store.index.place(ref) is None for ref in refs], [False, False, True, False])
+        self.assertTrue(all(map(self.store.index.place, refs)))
         for ref, content in zip(refs, self.contents, strict=True):
             footer = self.successResultOf(Deferred.fromCoroutine(self.store.verify(ref)))
             self.assertEqual(footer.sha256, sha256_of(content))

@@ -18,7 +18,7 @@ from dfs.protocol.errors import (
     FileExists,
     FileNotFound,
     NoSpace,
-    Unavailable,
+    UnknownRequest,
     UploadGone,
 )
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_STRANGER_BODY, MAX_TOGETHER
@@ -60,11 +60,8 @@ class SmallFileTests(SynchronousTestCase):
         files = {f"file-{number}": sample(number * 100, number) for number in range(20)}
         results = self.all_of(files)
         self.assertEqual([result.size for result in results.values()], [len(data) for data in files.values()])
-        self.assertEqual([len(self.metadata.of(kind)) for kind in (m.ReserveUploads, m.CommitFiles)], [1, 1])
-        self.assertEqual([len(asked.uploads) for asked in self.metadata.of(m.CreateUploads)], [1, 19])  # none reserved
-        (commits,) = self.metadata.of(m.CommitFiles)
-        self.assertEqual([file.size for file in commits.files], [0])  # the others were finished with their chunks
-        self.assertEqual(self.metadata.of(m.CreateUpload), [])
+        asked = [(type(each), len(each.uploads)) for each in self.metadata.asked if type(each) is not m.GetPolicy]
+        self.assertEqual(asked, [(m.StoreFiles, 1), (m.ReserveUploads, 19)])
         self.assertEqual([event for event in self.cluster.events if "put" in event], ["put 19 together at chunk-1"])
         self.assertEqual({name: self.content(name) for name in files}, files)
 
@@ -77,7 +74,7 @@ class SmallFileTests(SynchronousTestCase):
             await gather(self.cluster.host.reactor, uploads)
 
         self.cluster.run(work())
-        self.assertLess(max(len(encode(asked)) for asked in self.metadata.of(m.CreateUploads)), MAX_STRANGER_BODY)
+        self.assertLess(max(len(encode(asked)) for asked in self.metadata.of(m.StoreFiles)), MAX_STRANGER_BODY)
 
     def test_one_alone(self) -> None:
         """A lone file waits for nobody: it is stored before any time has passed but the network's."""
@@ -97,7 +94,7 @@ class SmallFileTests(SynchronousTestCase):
         """No batch has more parts or bytes than one may have; what does not fit follows in the next."""
         files = {f"file-{number:03}": sample(MAX_SMALL if number < 40 else 10, number) for number in range(100)}
         self.all_of(files)
-        for request in self.metadata.of(m.CreateUploads):
+        for request in self.metadata.of(m.ReserveUploads):
             self.assertLessEqual(len(request.uploads), MAX_TOGETHER)
         puts = [event for event in self.cluster.events if event.startswith("put")]
         self.assertGreaterEqual(len(puts), 40 * MAX_SMALL // MAX_BATCH)
@@ -129,16 +126,14 @@ class SmallFileTests(SynchronousTestCase):
         self.cluster.servers["chunk-1"].put_faults_alone = [Disconnected("gone")]
         result = self.all_of({"a": b"1"})["a"]
         self.assertEqual((result.size, result.chunks), (1, 1))
-        self.assertEqual(len(self.metadata.of(m.ReplaceChunk)), 1)
+        self.assertEqual(self.metadata.of(m.CreateUpload), [])
         self.assertEqual(self.content("a"), b"1")
 
-    def test_refused_for_the_moment(self) -> None:
-        """A part that is refused for the moment is asked for again, in vain only until patience ends."""
-        self.metadata.part_faults = {"a": [Unavailable("too few")] * 3, "b": [Unavailable("too few")] * 1000}
-        results = self.all_of({"a": b"1", "b": b"2", "c": b"3"})
-        self.assertEqual(results["a"].size, 1)
-        self.assertIsInstance(results["b"], Unavailable)
-        self.assertIn("no progress", str(results["b"]))
+    def test_empty_during_an_upgrade(self) -> None:
+        """A leader of 0.4.0 gets an empty file as a stream (S39)."""
+        self.metadata.faults = {m.StoreFiles: [UnknownRequest("not yet")]}
+        self.all_of({"a": b""})
+        self.assertEqual(self.content("a"), b"")
 
     def test_commit_is_refused(self) -> None:
         """An upload that was deleted meanwhile is not acknowledged with those beside it, and is given up (S36)."""
@@ -157,11 +152,11 @@ class SmallFileTests(SynchronousTestCase):
         self.assertEqual(results["b"].size, 1)
 
     def test_not_finished_with_its_chunk(self) -> None:
-        """Where the commit of a chunk does not commit its file, the client commits it, together with others."""
+        """Where the commit of a chunk does not commit its file, the client commits it."""
         self.metadata.finishes = False
         results = self.all_of({"a": b"1", "b": b"2"})
         self.assertEqual([result.chunks for result in results.values()], [1, 1])
-        self.assertEqual([len(request.files) for request in self.metadata.of(m.CommitFiles)], [2])
+        self.assertEqual(len(self.metadata.of(m.CommitFile)), 2)
         self.assertEqual([self.content(name) for name in "ab"], [b"1", b"2"])
 
     def test_one_gives_up(self) -> None:

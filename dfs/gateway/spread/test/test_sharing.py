@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.disk.real import memory_file
+from dfs.disk.shared_memory import memory_file
 from dfs.gateway.console.routes import API
 from dfs.gateway.memory import POLL, Memory, Share
 from dfs.gateway.server import Gateway

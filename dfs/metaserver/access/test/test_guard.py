@@ -77,7 +77,7 @@ class GuardTests(SynchronousTestCase):
     def test_code_above_255(self):
         """A gateway can send such a request in a user's name, and that user's rights apply.  A server that lacks the
         code calls the request unknown."""
-        ann, old, new = self.user("reports/:read").login, table.code_of(m.GetFile), 0x200 + table.code_of(m.GetFile)
+        ann, old, new = self.user("reports/:read").login, table.code_of(m.GetFile), 0x7F00 + table.code_of(m.GetFile)
         self.patch(table, "_CODES", table._CODES | {m.GetFile: new})
         codecs = self.patch(table, "_CODECS", table._CODECS | {new: table._CODECS[old]})
         report, secret = (table.wrap(ann.key, m.GetFile(name, None)) for name in ("reports/a", "secret/b"))

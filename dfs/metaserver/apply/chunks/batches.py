@@ -39,6 +39,7 @@ from dfs.protocol.messages import (
     DeleteFiles,
     FilesCommitted,
     FilesDeleted,
+    FilesStored,
     FinishOutcome,
     GrantedUpload,
     NewUpload,
@@ -200,6 +201,36 @@ def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) ->
         return FinishOutcome.STALE
     _, refusal = _alone(state, lambda: _finish(state, item, wall_ms))
     return FinishOutcome.FINISHED if refusal is None else FinishOutcome.COMMITTED
+
+
+def create_stored_files(state: Transaction, command: commands.CreateStoredFiles) -> FilesStored:
+    """The writer never hears the id of a file that is refused, so what is left of it ends here."""
+    by_id, wall_ms = {each.file_id: each for each in command.reserved}, command.wall_ms
+    outcomes: dict[int, FinishOutcome] = {}
+    if command.copies:
+        finished = create_files(state, CreateFiles(wall_ms, command.copies, command.reserved))
+        outcomes = {item.file_id: outcome for item, outcome in zip(command.copies, finished.outcomes, strict=True)}
+    for item in command.shards:
+        outcomes[item.file_id] = _create_coded(state, commands.CodedFile(by_id.get(item.file_id), item), wall_ms)
+    for file_id, reserved in by_id.items():
+        if not reserved.upload.size and _alone(state, partial(_create_empty, state, reserved, wall_ms))[1] is None:
+            outcomes[file_id] = FinishOutcome.FINISHED
+        elif outcomes.get(file_id) is FinishOutcome.FINISHED:
+            continue
+        elif state.upload(file_id) is None:
+            abandon(state, commands.AbandonReserved(file_id, reserved.nodes))
+        else:
+            uploads.end_upload(state, file_id)
+    ids = [file_id if outcomes.get(file_id) is FinishOutcome.FINISHED else 0 for file_id in command.ids]
+    return FilesStored(tuple(ids), len(command.reserved[0].nodes) if command.reserved else 0)
+
+
+def _create_empty(state: Transaction, reserved: ReservedUpload, wall_ms: int) -> None:
+    file_id = FileId(reserved.file_id)
+    if not ranges.unused(state, file_id) or not ranges.use(state, file_id, ranges.generation_of(state, file_id)):
+        raise BadRequest("the id cannot be used any more")
+    uploads.enter(state, file_id, reserved, reserved.upload, wall_ms)
+    commit_file(state, commands.CommitFile(Operation(bytes(16), 0, 0), file_id, 1, 0, 0, file_digest(b""), wall_ms))
 
 
 def abandon(state: Transaction, command: commands.AbandonReserved) -> ReservedAborted:

@@ -13,16 +13,15 @@ PLAIN = "a batch of shards is stored or replaced"
 class CodedBatchScenarios(ScenarioCase):
     def test_writer_with_bad_memory(self):
         """Parity that was made wrongly fails the writer's proof, and the file is coded again (S68)."""
-        parity, spoilt = erasure.parity, []
+        write_parity, spoilt = erasure.write_parity, []
 
-        def wrongly(slices, positions, multiply=None):
-            made = parity(slices, positions, multiply)
+        def wrongly(slices, outputs):
+            write_parity(slices, outputs)
             if not spoilt:
-                spoilt.append(made)
-                made[-1][7] ^= 1
-            return made
+                spoilt.append(outputs)
+                outputs[-1][7] ^= 1
 
-        self.patch(erasure, "parity", wrongly)
+        self.patch(erasure, "write_parity", wrongly)
         self.play("S68", PLAIN)
         self.assertEqual(len(spoilt), 1)
 
@@ -30,8 +29,8 @@ class CodedBatchScenarios(ScenarioCase):
         """A byte that changes once its shard is proven fails its CRC at the server (S68)."""
         code, spoilt = stripe.code, []
 
-        def then_spoil(body, scheme):
-            sha256, made = code(body, scheme)
+        def then_spoil(*arguments):
+            sha256, made = code(*arguments)
             if len(spoilt) < 3:
                 spoilt.append(made)
                 made[-1].blocks[0].pieces[0][7] ^= 1

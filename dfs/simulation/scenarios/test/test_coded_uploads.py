@@ -11,16 +11,15 @@ from dfs.simulation.scenarios.test.case import ScenarioCase
 class CodedUploadScenarios(ScenarioCase):
     def test_writer_with_bad_memory(self):
         """Parity that was made wrongly fails the writer's proof, and the chunk is written as copies (S68)."""
-        parity, spoilt = erasure.parity, []
+        write_parity, spoilt = erasure.write_parity, []
 
-        def wrongly(slices, positions, multiply=None):
-            shards = parity(slices, positions, multiply)
+        def wrongly(slices, outputs):
+            write_parity(slices, outputs)
             if not spoilt:
-                spoilt.append(shards)
-                shards[-1][7] ^= 1
-            return shards
+                spoilt.append(outputs)
+                outputs[-1][7] ^= 1
 
-        self.patch(erasure, "parity", wrongly)
+        self.patch(erasure, "write_parity", wrongly)
         self.play("S68", "a writer codes a chunk")
         self.assertEqual(len(spoilt), 1)
 
@@ -28,8 +27,8 @@ class CodedUploadScenarios(ScenarioCase):
         """A byte that changes once its shard is proven fails its CRC, and the chunk is written as copies (S68)."""
         code, spoilt = stripe.code, []
 
-        def then_spoil(body, scheme):
-            sha256, shards = code(body, scheme)
+        def then_spoil(*arguments):
+            sha256, shards = code(*arguments)
             if not spoilt:
                 spoilt.append(shards)
                 shards[-1].blocks[0].pieces[0][7] ^= 1

@@ -1,15 +1,16 @@
 """Shared memory and the files of chunk servers, for a client on their machine in a simulated cluster."""
 
 from attrs import evolve
+from twisted.internet.defer import Deferred, DeferredList
 
-from dfs.client.small import shared
-from dfs.client.upload import stripe
-from dfs.protocol.messages import FinishOutcome, PutShared, UploadsFinished
+from dfs.client.upload import shared
+from dfs.protocol.errors import FileExists
+from dfs.protocol.messages import StoreFiles
 from dfs.simulation.scenarios import neighbours
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
+from dfs.simulation.scenarios.coded_uploads import delete_all
 from dfs.simulation.scenarios.scenario import Scenario, run_scenario
 from dfs.simulation.scenarios.test.case import SEED, ScenarioCase
-from dfs.simulation.scenarios.test.test_coded_batches import PLAIN
 
 
 class NeighbourScenarios(ScenarioCase):
@@ -36,41 +37,56 @@ class NeighbourScenarios(ScenarioCase):
 
     def test_memory_changes_after_the_proof(self):
         """A byte that changes once its shard is proven fails its CRC at the server (S83)."""
-        code, spoilt = stripe.code, []
+        code, spoilt = shared.code, []
 
-        def then_spoil(body, scheme):
-            sha256, made = code(body, scheme)
-            if len(spoilt) < 3:
-                spoilt.append(made)
-                made[-1].blocks[0].pieces[0][7] ^= 1
+        def then_spoil(body, *arguments):
+            sha256, made = code(body, *arguments)
+            spoilt.append(made)
+            made[-1].blocks[0].pieces[0][7] ^= 1
             return sha256, made
 
-        self.patch(stripe, "code", then_spoil)
-        self.play("S68", PLAIN, short_ways=True)
-        self.assertEqual(len(spoilt), 3)
+        self.patch(shared, "code", then_spoil)
+        self.run_script(neighbours.beside)
+        self.assertEqual(len(spoilt), 1)
 
-    def test_id_of_another_writer(self):
-        """A client cannot store under an id that another was granted, and does not spoil that upload either (S83)."""
-        answers = []
+    def run_script(self, script):
+        self.assertEqual(run_scenario(Scenario("S83", "", script, neighbours.BESIDE), SEED).violations, ())
+
+    def test_asked_again(self):
+        """A request whose answer was lost gets its first answer, even if the memory cannot be read any more (S26)."""
 
         async def script(env):
             _, client = await warmed(env)
-            thief, offer = await env.cluster.client().enter(), client._context.shared_memory.offer
-            described, sent = shared._described, []
-            self.patch(shared, "_described", lambda file: sent.append(described(file)) or sent[-1])
+            call, answers = client._context.caller.call, []
 
-            async def after_the_thief(pieces, put):
-                async def both(memory):
-                    stolen = (evolve(sent[-1], sha256=bytes(32)),)
-                    ask = thief._context.mutate(lambda operation: PutShared(operation, memory, stolen), UploadsFinished)
-                    answers.append((await ask).outcomes)
-                    answers.append(await put(memory))
-                    return answers[-1]
+            async def twice(request, *arguments, **options):
+                answer = await call(request, *arguments, **options)
+                if isinstance(request, StoreFiles):
+                    again = [await call(each) for each in (request, evolve(request, memory="gone"))]
+                    answers.append({each.ids for each in (answer, *again)})
+                return answer
 
-                return await offer(pieces, both)
+            self.patch(client._context.caller, "call", lambda *a, **o: Deferred.fromCoroutine(twice(*a, **o)))
+            await put_all(env, client, [MEDIUM, 100], "d/twice/")
+            self.assertEqual([[all(ids) for ids in each] for each in answers], [[True], [True]])
+            await env.check_readable()
 
-            self.patch(client._context.shared_memory, "offer", after_the_thief)
-            await put_all(env, client, [MEDIUM], "d/wanted/")
+        self.run_script(script)
 
-        self.assertEqual(run_scenario(Scenario("S83", "", script, neighbours.BESIDE), SEED).violations, ())
-        self.assertEqual(list(map(list, answers)), [[FinishOutcome.GONE], [FinishOutcome.FINISHED]])
+    def test_name_is_taken_meanwhile(self):
+        """Of two files for one name the second is refused, and leaves neither an upload nor a replica (S46)."""
+
+        async def script(env):
+            _, client = await warmed(env)
+            for name, content in ("d/small", b"first"), ("d/medium", env.content(MEDIUM)), ("d/empty", b""):
+                env.stored[name] = content
+                uploads = [Deferred.fromCoroutine(client.upload(content, name)) for _ in range(2)]
+                (is_stored, _), (_, failure) = sorted(await DeferredList(uploads, consumeErrors=True), key=is_failed)
+                self.assertEqual((is_stored, failure.type), (True, FileExists))
+            await env.check_readable()
+            await delete_all(env)
+
+        def is_failed(outcome):
+            return not outcome[0]
+
+        self.run_script(script)

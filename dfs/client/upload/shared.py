@@ -1,0 +1,90 @@
+"""Lays a chunk out in shared memory, from which one request to the leader stores it (doc/adr/neighbours.md).
+
+A slot has the chunk with its padding, which are the data shards, and then each parity shard at the start of a page.  As
+in :mod:`dfs.client.upload.stripe`, the CRCs are computed first.  So servers that find them right need no other hash.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from dfs.client.concurrency import locked
+from dfs.client.context import Context
+from dfs.client.context.shared_memory import Slot, pages
+from dfs.client.upload.sources import READ, BufferedBody, ChunkBody
+from dfs.client.upload.stripe import code, fast_hashes
+from dfs.codec.record import record
+from dfs.protocol.blocks import piece_crcs
+from dfs.protocol.messages import SharedChunk, SharedPiece
+from dfs.protocol.redundancy import Scheme
+
+
+@record
+class SlotBody:
+    """A ChunkBody that lies at the start of a slot."""
+
+    index: int
+    length: int
+    last: bool
+    slot: Slot
+
+    @property
+    def memory(self) -> int:
+        return len(self.slot.view)
+
+    def read(self, offset: int, length: int) -> memoryview:
+        return self.slot.view[offset : offset + length]
+
+
+def _offsets(length: int, scheme: Scheme) -> list[int]:
+    """Where each shard begins in its slot, and where the last one ends."""
+    shard = -(-length // scheme.data)
+    parity = [pages(scheme.data * shard) + at * pages(shard) for at in range(scheme.parity + 1)]
+    return [*range(0, scheme.data * shard, shard), *parity]
+
+
+def slot_length(length: int, scheme: Scheme | None) -> int:
+    return _offsets(length, scheme)[-1] if scheme else length
+
+
+def move(body: ChunkBody, slot: Slot) -> SlotBody:
+    """Copy a body into the slot.  One in memory lets go of its bytes.  Runs on a thread.  Raises LocalFileError."""
+    for at in range(0, body.length, READ):
+        part = body.read(at, min(READ, body.length - at))
+        slot.view[at : at + len(part)] = part
+    if isinstance(body, BufferedBody):
+        body.segments.clear()
+    return SlotBody(body.index, body.length, body.last, slot)
+
+
+def as_copy(slot: Slot, length: int) -> SharedChunk:
+    """Describe the chunk in a slot.  Runs on a thread, unless it is small."""
+    crcs = piece_crcs(slot.view[:length])
+    sha256 = hashlib.sha256(slot.view[:length]).digest()
+    return SharedChunk(length, sha256, (SharedPiece(slot.offset, sha256, crcs),))
+
+
+def _as_shards(body: SlotBody, scheme: Scheme, fast: bool) -> SharedChunk:
+    slot, length = body.slot, body.length
+    offsets, shard = _offsets(length, scheme), -(-length // scheme.data)
+    slot.view[length : scheme.data * shard] = bytes(scheme.data * shard - length)
+    parity = [slot.view[at : at + shard] for at in offsets[scheme.data : -1]]
+    sha256, shards = code(body, scheme, fast, parity)
+    pieces = [
+        SharedPiece(slot.offset + at, each.digest, tuple([crc for block in each.blocks for crc in block.crcs]))
+        for at, each in zip(offsets, shards, strict=False)
+    ]
+    return SharedChunk(length, sha256, tuple(pieces), fast_hashes(shards))
+
+
+async def describe(context: Context, body: SlotBody, scheme: Scheme | None) -> SharedChunk:
+    """Hash a chunk that is in its slot, and code it there.  Raises InternalError."""
+    run, slot = context.runtime.threads.run, body.slot
+
+    async def coding() -> SharedChunk:
+        assert scheme is not None
+        chunk: SharedChunk = await run(_as_shards, body, scheme, context.policies.fast_shards)
+        return chunk
+
+    chunk: SharedChunk = await (locked(context.coders, coding) if scheme else run(as_copy, slot, body.length))
+    return chunk
