@@ -150,10 +150,13 @@ class ChunkUploader:
     async def _store_new(
         self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
     ) -> Stored:
-        if body.length >= LARGE and placement.scheme is None:
-            await self._context.find_nearest({target.address: target.name for target in placement.targets})
-        is_too_short = placement.scheme is not None and not can_be_coded(body.index, body.length, "")
-        if is_too_short or self._servers.could_be_better(placement):
+        wants_near = body.length >= LARGE and placement.scheme is None
+        for _ in range(1 + wants_near):  # another placement may name a server whose distance is not known
+            if wants_near:
+                await self._context.find_nearest({target.address: target.name for target in placement.targets})
+            is_too_short = placement.scheme is not None and not can_be_coded(body.index, body.length, "")
+            if not (is_too_short or self._servers.could_be_better(placement)):
+                break
             placement = await self._replace(placement, ())
         shared = self._context.shared_memory
         is_new = placement.committed is None

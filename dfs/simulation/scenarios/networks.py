@@ -122,12 +122,12 @@ async def an_unplugged_client(env: Environment) -> None:
 
 
 async def a_small_file_from_afar(env: Environment) -> None:
-    """A new client stores it in six round trips, whichever member it asks first.  The same call again finds it."""
+    """A new client stores it in seven round trips, whichever member it asks first.  The same call again finds it."""
     await env.sleep(2.0)  # until followers know the chunk servers too
     for number in range(4):
         client = env.cluster.client()
         shape(links(env, [client.host.name]), 0, 0.1)
-        await within(env, 7 * 0.2, "the upload", env.put(f"file {number}", 4096, client))
+        await within(env, 7.5 * 0.2, "the upload", env.put(f"file {number}", 4096, client))
     env.stored["twice"] = env.content(4096)
     path = client.put_local(env.stored["twice"])
     first, again = [await client.files.upload(path, "twice") for _ in range(2)]
