@@ -19,6 +19,7 @@ from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.cluster.inspection import leader_of, store_of
 from dfs.simulation.cluster.nodes import SimulatedNode
+from dfs.simulation.scenarios import rebuilding
 from dfs.simulation.scenarios.coding import CHUNK, SIX, coded, converted, findings, schemes
 from dfs.simulation.scenarios.moves import nodes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
@@ -54,6 +55,8 @@ async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env:
     env.cluster.start()
     env.client = env.cluster.client()
     await env.cluster.wait_ready()
+    check(bool((await env.client.files.monitor.lineage()).open_forks), "no fork is shown")
+    await rebuilding.rebuilt(env, [])  # keeps the served state, so that surplus pieces may be deleted
     await converted(env, after, 120.0)
     check(schemes(env) == ({after} if "+" in after else set()), f"{schemes(env)} are in force")
     check(not await findings(env), "fsck finds fault with the recovered file")

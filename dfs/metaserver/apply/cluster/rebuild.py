@@ -144,8 +144,9 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
 
 def _is_ours(state: Transaction, file_id: int) -> bool:
     """Whether the bytes are of an upload of this side that is under way or given up, or of a file that has ended."""
-    upload = state.upload(file_id)
-    if (upload is not None and upload.epoch != RECOVERED) or state.garbage(file_id) is not None:
+    upload, rebuild = state.upload(file_id), _begun(state)
+    was_recovered = rebuild.unknown_from <= file_id < rebuild.unknown_below  # it is refused, which tells the owner
+    if (upload is not None and upload.epoch != RECOVERED) or (state.garbage(file_id) and not was_recovered):
         return True
     return file_id > lineage.read(state).skipped_to and ranges.unused(state, file_id) is not None
 

@@ -20,6 +20,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import recover, restore, survivors
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
+from dfs.serve.service import CALM
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
@@ -221,6 +222,7 @@ class RecoveryTests(ServeCase):
         self.boot(nas, THREE)
         self.recover(nas)
         self.store()
+        self.wait(2 * CALM)  # the machine learns of a change in its next round
         return nas
 
     def test_old_majority_starts_first(self):
@@ -357,12 +359,15 @@ class RecoveryTests(ServeCase):
         self.finish()
 
     def test_recovery_without_a_change_and_the_majority_returns(self):
-        """It has nothing that they lack, so they go on, and nothing of it is kept (S70)."""
+        """It has nothing that they lack, so they go on.  Only its backup is left, which a rebuild takes up (S70)."""
         nas = self.machine(3)
         self.boot(nas, THREE)
         self.recover(nas)
         self.boot(nas, ONE, TWO)
         self.store()
+        nas.mount(THREE)
+        self.wait()
+        self.do(self.owner.rebuild())
         self.owner.ledger.is_whole = True
         self.finish()
         self.assertEqual((nas.state.notes.epoch, self.kept(nas)), (0, []))
