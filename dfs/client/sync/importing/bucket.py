@@ -138,7 +138,8 @@ class BucketImport:
         self._source = evolve(self._source, has_versions=True)
         rules = next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
         may_expire = await self._client.folders.expiry(self._folder) == rules
-        move = BucketMove(self._source, self._route, await self._pass(), self._observer, may_expire, advance)
+        versions, may_delete = await self._pass(), self._follows or self._options.delete
+        move = BucketMove(self._source, self._route, versions, self._observer, may_expire, may_delete, advance)
         await move.run(has_copies=bool(self.totals.here_bytes))
         self.erased = move.erased
 

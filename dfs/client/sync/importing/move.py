@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
-from attrs import Factory, define
+from attrs import Factory, define, evolve
 
 from dfs.client.concurrency import for_each, pause
 from dfs.client.errors import ClusterFull, DFSError, FileNotFound, Unavailable
@@ -61,15 +61,16 @@ class BucketMove:
     """The folder must be marked as moved, and the source's versioning be on.
 
     :param may_expire: the source's own rules delete the versions that dfs leaves out as expired.
+    :param may_delete: what was deleted at the source since the move began is deleted here too.
     :ivar erased: how many versions so far.
     """
 
     def __init__(
         self, source: SourceBucket, route: FromBucket, versions: VersionImport, observer: ImportObserver,
-        may_expire: bool, advance: Callable[[int], None],
+        may_expire: bool, may_delete: bool, advance: Callable[[int], None],
     ) -> None:  # fmt: skip
         self._source, self._route, self._versions, self._observer = source, route, versions, observer
-        self._may_expire, self._advance = may_expire, advance
+        self._may_expire, self._may_delete, self._advance = may_expire, may_delete, advance
         self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
         self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
         self._failed: set[str] = set()
@@ -146,6 +147,9 @@ class BucketMove:
     async def _copy(self, name: Name) -> Sequence[Copy] | None:
         """Returns the copies of the name's versions, or None if it has to stay at the source."""
         plan = await self._versions.plan(name)
+        if plan.gone and not self._may_delete:  # move the object that lies below the delete marker
+            name = evolve(name, theirs=[each for each in name.theirs if each.size is not None])
+            plan = await self._versions.plan(name)
         if plan.conflict:  # the survey or the comparison tells it
             return None
         if plan.expired and not self._may_expire:

@@ -167,6 +167,14 @@ class MoveTests(GatewayCase):
         self.patch(Space, "keeps_trash", lambda space, cost: False)
         self.assertEqual((self.bring(move=False).differing, len(self.stored())), (1, 2))
 
+    def test_deleted_while_half_moved(self):
+        """A deletion that is said to be left out does not take the object from both sides."""
+        self.fill({"a": [b"1"]})
+        self.once("list_multipart_uploads", self.kill)
+        self.assertRaises(Unavailable, self.bring)
+        self.fill({"a": [None]})
+        self.assertEqual((self.bring().differing, self.stored(), self.there()), (0, {"a": [b"1"]}, {}))
+
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
 
