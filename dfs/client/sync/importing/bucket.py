@@ -171,7 +171,7 @@ class BucketImport:
         past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
         planner = Planner(
             self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
-            self.is_moved,
+            self.is_moved, self._options.move,
         )  # fmt: skip
         return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 

@@ -59,6 +59,7 @@ class Planner:
     :ivar rules: of expiry, as they are in force here.
     :ivar force: the source wins each conflict.
     :ivar is_moved: a move has begun, so what the source lacks was not deleted.  ``has_versions`` is as it was before.
+    :ivar will_move: the plans are those of a first move, which follows deletions before it begins.
     """
 
     folder: str
@@ -68,6 +69,7 @@ class Planner:
     rules: tuple[ExpiryRule, ...] = ()
     force: bool = False
     is_moved: bool = False
+    will_move: bool = False
 
     def fingerprint(self, version: Version | FileInfo) -> int | None:
         """The source's fingerprint of a version, or None unless this import stored it."""
@@ -93,6 +95,9 @@ class Planner:
         if self.is_moved and not missing:  # applications may have gone on here, above what stayed at the source
             below = ours[: ours.index(matched[-1][1])] if matched else ()
             rest = [each for each in rest if each in below]
+        elif self.will_move and matched and not missing:
+            below = ours[: ours.index(matched[-1][1])]
+            rest = [each for each in rest if each in below or self.fingerprint(each) is not None]
         by_expiry = [marker for below, marker in pairwise(ours) if self._is_by_expiry(below, marker)]
         written = [each for each in rest if self.fingerprint(each) is None and each not in by_expiry]
         if written and not theirs:

@@ -175,6 +175,21 @@ class MoveTests(GatewayCase):
         self.fill({"a": [None]})
         self.assertEqual((self.bring().differing, self.stored(), self.there()), (0, {"a": [b"1"]}, {}))
 
+    def test_newer_version_here(self):
+        """Versions below one that was written here are erased, so the question counts them and no error denies it."""
+        asked = []
+
+        async def yes(consequence):
+            asked.append(consequence)
+
+        self.minio.versioning = "Enabled"
+        self.fill({"a": [b"1"]})
+        self.bring(move=False)
+        self.s3.put_object(Bucket="old", Key="a", Body=b"2")
+        self.bring(confirm=yes)
+        self.assertEqual((self.told.errors, self.stored(), self.there()), ([], {"a": [b"1", b"2"]}, {}))
+        self.assertIn("erases 1 version", *asked)
+
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
 
