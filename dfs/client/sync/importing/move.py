@@ -96,6 +96,8 @@ class BucketMove:
             cost = self._versions.cost(name)
             if name.key in self._failed or (cost and not copies):
                 continue
+            if cost > self._room and not (await self._versions.plan(name)).missing:  # a conflict, or expired
+                cost = 0
             if batch.names and (len(batch.names) >= BATCH or batch.cost + cost > min(self._room, BATCH_COST)):
                 has_failed_to_fit |= not await self._move(batch)
                 batch = _Batch(batch.names[-1].key)

@@ -190,6 +190,13 @@ class MoveTests(GatewayCase):
         self.assertEqual((self.told.errors, self.stored(), self.there()), ([], {"a": [b"1", b"2"]}, {}))
         self.assertIn("erases 1 version", *asked)
 
+    def test_large_conflict(self):
+        """The move does not wait for the room of a name that it will not copy."""
+        self.fill({"large": [bytes(5000)], "small": [b"1"]})
+        self.do(self.fs.upload(b"ours", "old/large"))
+        self.patch(Space, "room", lambda *_: 1000)
+        self.assertEqual((self.bring().erased, list(self.there())), (1, ["large"]))
+
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
 
