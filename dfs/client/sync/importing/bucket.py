@@ -132,9 +132,9 @@ class BucketImport:
             if self.totals.gone:
                 await (await self._pass()).copy(None, self._may_delete)
             await self._store_record(evolve(self._record, moved=self._mode or Versioning.OFF))
+        await Eraser(self._route.bucket).begin()
         if self.totals.movable or self.totals.has_work:
             await self._client.users.set_import_note(MOVE_NOTE + self._folder, self._route.bucket.service.url[:100])
-        await Eraser(self._route.bucket).begin()
         self._source = evolve(self._source, has_versions=True)
         rules = next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
         may_expire = await self._client.folders.expiry(self._folder) == rules

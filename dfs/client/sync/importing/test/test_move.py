@@ -197,6 +197,14 @@ class MoveTests(GatewayCase):
         self.patch(Space, "room", lambda *_: 1000)
         self.assertEqual((self.bring().erased, list(self.there())), (1, ["large"]))
 
+    def test_source_without_versioning(self):
+        """A bucket whose move could not begin is not called half moved."""
+        self.fill({"a": [b"1"]})
+        self.minio.put_bucket_versioning = lambda **_: None
+        self.bring()
+        self.assertIn("does not turn its versioning on", *self.told.errors)
+        self.assertEqual((self.there(), self.problems()), ({"a": [b"1"]}, []))
+
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
 
