@@ -102,6 +102,11 @@ class Space:
 
         return self._fitting([free(disk) for disk in self.disks])
 
+    def has_too_few_drives(self, drives: Drives) -> bool:
+        """Whether its folders share so few drives that no scheme matches MinIO's.  On MinIO's own, nothing is lost."""
+        is_few = len({disk.drive for disk in self.disks}) <= drives.scheme.parity
+        return is_few and not all(drives.has(disk) for disk in self.disks)
+
     def keeps_trash(self, cost: int) -> bool:
         """Whether the trash would still have room after so much was stored."""
         marks = [marks_of(disk.size) for disk in self.disks]

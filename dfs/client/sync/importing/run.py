@@ -174,6 +174,9 @@ class _Import:
             if bucket.scheme.parity < drives.scheme.parity:
                 message = f"MinIO survives more lost disks than {bucket.name} would in dfs, which has {bucket.scheme}"
                 raise UsageError(message, f"give dfs all the disks, and see `dfs redundancy {drives.scheme.word}`")
+        if space.has_too_few_drives(drives):
+            message = "MinIO survives more lost disks than dfs would, because the folders of dfs share a disk"
+            raise UsageError(message, "give dfs all the disks")
         buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
         totals = [bucket.totals for bucket in buckets]
         size, versions = sum(each.movable_bytes for each in totals), sum(each.movable for each in totals)

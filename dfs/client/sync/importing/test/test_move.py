@@ -1,5 +1,7 @@
 """A move from a fake MinIO into a simulated cluster."""
 
+from types import SimpleNamespace
+
 from attrs import evolve
 
 from dfs.client.errors import Unavailable
@@ -204,6 +206,19 @@ class MoveTests(GatewayCase):
         self.bring()
         self.assertIn("does not turn its versioning on", *self.told.errors)
         self.assertEqual((self.there(), self.problems()), ({"a": [b"1"]}, []))
+
+    def test_folders_on_one_disk(self):
+        """Copies in several folders of one disk do not stand in for MinIO's parity."""
+
+        def on_one_disk(health):
+            space = Space.of(health)
+            return space and evolve(space, disks=[evolve(each, drive=("h", "1")) for each in space.disks])
+
+        self.fill({"a": [b"1"]})
+        self.minio.parity = 1
+        self.bring(dry_run=True)
+        self.patch(run, "Space", SimpleNamespace(of=on_one_disk))
+        self.assertIn("share a disk", str(self.assertRaises(UsageError, self.bring)))
 
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
