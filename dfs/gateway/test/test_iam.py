@@ -260,6 +260,16 @@ class ImportTests(IamCase):
         for conflicts in 1, 0:
             self.assertEqual(((told := self.bring()).changed, len(told.conflicts)), ((), conflicts))
 
+    def test_renamed_policy_stays_narrow(self):
+        """A policy that came under another name, and was narrowed here, is not attached anew under a third."""
+        self.do(self.users.set_policy("p", "box/other/:all"))
+        self.bring()
+        self.assertTrue(self.writes(ANN))
+        self.do(self.users.set_policy("p-imported", "box/own/:all"))
+        for _ in range(2):
+            self.bring()
+            self.assertEqual([self.writes(ANN), self.writes(ANN, "own/a")], [False, True])
+
     def test_an_end_at_the_source_wins(self):
         """Also over a change here, but only once."""
         self.bring()

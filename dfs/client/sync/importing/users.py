@@ -10,6 +10,7 @@ them.  So what was changed or removed here stays so, unless the source has ended
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import chain, count
@@ -158,9 +159,15 @@ class _Run:
         if is_policy_name(policy.name) and fits(policy.name):
             return policy.name
         taken = {*self._brought, *(each.name for each in self._brought.values() if each)}
-        stem = "".join(each if each.isascii() and is_policy_name(each) else "-" for each in policy.name[:100])
-        names = chain([f"{stem}-imported"], (f"{stem}-imported-{number}" for number in count(2)))
+        stem = _other_name(policy.name)
+        names = chain([stem], (f"{stem}-{number}" for number in count(2)))
         return next(name for name in names if name not in taken and fits(name))
+
+    def _as_set_here(self, name: str, present: tuple[str, ...]) -> str | None:
+        """Which of a user's policies was the source's policy ``name`` until an admin changed it."""
+        own = (each for each in present if not (self._policies[each].origin or each in BUILT_IN))
+        pattern = rf"{re.escape(_other_name(name))}(-\d+)?"
+        return next((each for each in own if each == name or re.fullmatch(pattern, each)), None)
 
     def _attached(self, user: SourceUser, present: tuple[str, ...]) -> tuple[str, ...]:
         """A user never gets what one policy allows without what another denies."""
@@ -171,11 +178,11 @@ class _Run:
             elif (policy := self._brought[name]) is None:
                 self._failed.append(f"{user.name} gets no rights, because the policy {name!r} is missing")
                 return ()
-            elif policy.name != name and name in present and not (self._policies[name].origin or name in BUILT_IN):
+            elif policy.name not in present and (own := self._as_set_here(name, present)):
                 self._left_out.append(
-                    f"the policy {policy.name} for {user.name}, who keeps {name} as it was set in dfs"
+                    f"the policy {policy.name} for {user.name}, who keeps {own} as it was set in dfs"
                 )
-                found.append(self._policies[name])
+                found.append(self._policies[own])
             else:
                 found.append(policy)
         found.sort(key=lambda policy: not (policy.denied or policy.denies_admin))
@@ -183,7 +190,7 @@ class _Run:
             kept = 0 if beyond[0].denied or beyond[0].denies_admin else MAX_ATTACHED
             names, found = ", ".join(each.name for each in found[kept:]), found[:kept]
             self._left_out.append(f"the policies {names} of {user.name}, who may have {MAX_ATTACHED}; merge some")
-        return tuple(sorted(policy.name for policy in found))
+        return tuple(sorted({policy.name for policy in found}))
 
     async def _user(self, user: SourceUser) -> bool:
         """Whether the user now has the rights of the source, and so may get its service accounts."""
@@ -294,6 +301,11 @@ class _Run:
         settings = await self._users.key_settings(key)
         terms = evolve(settings.terms, disabled=True, origin=key.terms.origin)
         await self._users.change_key(owner, key, evolve(settings, terms=terms))
+
+
+def _other_name(name: str) -> str:
+    """For a policy whose name is taken or not allowed here."""
+    return "".join(each if each.isascii() and is_policy_name(each) else "-" for each in name[:100]) + "-imported"
 
 
 def _digest(*values: object) -> str:
