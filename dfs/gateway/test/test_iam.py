@@ -270,6 +270,18 @@ class ImportTests(IamCase):
             self.bring()
             self.assertEqual([self.writes(ANN), self.writes(ANN, "own/a")], [False, True])
 
+    def test_keys_added_by_hand(self):
+        """Keys of the source that an import has found here do not come back after their removal."""
+        self.export["svcaccts"]["svc"] = KEY | {"parent": "root"}
+        for keys in ANN, SERVICE:
+            self.do(self.users.add(keys[0], ["box/:all"], s3_keys=keys))
+        self.bring()
+        self.bring()
+        self.assertEqual([self.writes(ANN), self.writes(SERVICE)], [True, True])
+        for name, _ in ANN, SERVICE:
+            self.do(self.users.remove(name))
+        self.assertEqual((self.bring().changed, self.writes(ANN), self.writes(SERVICE)), ((), False, False))
+
     def test_an_end_at_the_source_wins(self):
         """Also over a change here, but only once."""
         self.bring()

@@ -199,9 +199,18 @@ class _Run:
         if f"user {user.name}" in self._notes and (account is None or account.terms.origin != self._origin):
             await self._keep_user(user.name, state)
             return False
-        if is_here := await self._follow_user(user, account):
+        is_here = await self._follow_user(user, account)
+        if is_here or await self._was_added_here(user.name, user.secret, user.name if account else None):
             await self._note(f"user {user.name}", state)
         return is_here
+
+    async def _was_added_here(self, access_key: str, secret: str, owner: str | None = None) -> bool:
+        """Whether an admin has added or changed this same key.  It needs a note, to stay away once it is revoked."""
+        holder, key = self._keys.get(access_key, ("", None))
+        if key is None or owner not in (None, holder):
+            return False
+        is_own = self._origin != key.terms.origin or self._origin != self._accounts[holder].terms.origin
+        return is_own and await self._users.has_secret(access_key, secret)
 
     async def _follow_user(self, user: SourceUser, account: Account | None) -> bool:
         name = user.name
@@ -232,6 +241,8 @@ class _Run:
         if f"key {name}" in self._notes and (key is None or (holder, key.terms.origin) != (owner, self._origin)):
             await self._keep_key(name, state)
             return
+        if await self._was_added_here(name, account.secret):
+            await self._note(f"key {name}", state)
         if owner is None:
             reason = f"its user {account.parent!r} is not imported"
             self._left_out.append(f"the key {account.access_key!r}, because {reason}; {BY_HAND}")
