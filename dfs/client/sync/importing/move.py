@@ -12,6 +12,9 @@ A kill at any point leaves two things true.  Each version is whole on one side a
 present version of a name or none, never an older one.  Nothing is kept of a batch, so the next run proves anew.
 
 Passes are repeated until one erases nothing, because erasing ``a`` makes MinIO list the ``a/b`` behind it.
+
+Of two moves of a bucket, the later one takes over.  A write expects a certain file under its name, but that cannot
+tell a delete marker from no version at all, so both would store such a name.  A lock would hold up a run after a kill.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from typing import TypeVar
 from attrs import Factory, define, evolve
 
 from dfs.client.concurrency import for_each, pause
-from dfs.client.errors import ClusterFull, DFSError, FileNotFound, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, Unavailable
 from dfs.client.sync.bucket import Refused, Replaced
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.listing import SourceVersion
@@ -38,6 +41,9 @@ T = TypeVar("T")
 BATCH, BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
 POLL, QUIET, PATIENCE = 1.0, 10.0, 900.0
 """Seconds between two looks, until a wait is explained, and until it is given up."""
+
+MOVER_NOTE = "mover "
+"""With a top folder behind it, the subject of the note that has the token of the latest move."""
 
 FOR_ROOM = "room on the disks; MinIO frees that of erased objects only every five minutes"
 
@@ -73,6 +79,7 @@ class BucketMove:
         self._may_expire, self._may_delete, self._advance = may_expire, may_delete, advance
         self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
         self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
+        self._token = route.runtime.entropy(8).hex()
         self._failed: set[str] = set()
         self._room = self._progress = self.erased = 0
         self._full_since: float | None = None
@@ -82,11 +89,19 @@ class BucketMove:
 
         :param has_copies: some names are here already.  They go first, because that makes room.
         """
+        await self._route.client.users.set_import_note(MOVER_NOTE + self._route.prefix, self._token)
         if has_copies:
             await self._pass(copies=False)
         former = 0
         while (progress := await self._pass()) not in (0, former) or self._full_since is not None:
             former = progress  # a source that only pretends to erase would get the same pass for ever
+        await self._check_turn()
+        await self._route.client.users.set_import_note(MOVER_NOTE + self._route.prefix, "")
+
+    async def _check_turn(self) -> None:
+        notes = await self._route.client.users.import_notes(MOVER_NOTE + self._route.prefix.removesuffix("/"))
+        if notes.get("/") != self._token:
+            raise FileExists("another move of it has taken over", "run only one at a time")
 
     async def _pass(self, copies: bool = True) -> int:
         """Returns the sum of the fingerprints that it has erased."""
@@ -118,6 +133,9 @@ class BucketMove:
         full: list[str] = []
 
         async def copy(name: Name) -> None:
+            if any(each.size is None for each in name.theirs):
+                name = evolve(name, ours=await self._versions.ours(name.key))
+                await self._check_turn()
             try:
                 if not full and (copies := await self._copy(name)) is not None:
                     if await self._versions.read_back(copies):
@@ -143,6 +161,7 @@ class BucketMove:
         self._room = 0 if full else max(0, self._room - batch.cost)
         if proven or weak:
             await self._wait(heal)
+            await self._check_turn()
             await self._erase(await self._unchanged(batch.after, proven))
         return not full
 

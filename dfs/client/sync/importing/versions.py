@@ -302,8 +302,7 @@ class VersionImport:
                 await self._source.check_rights(theirs[0])
                 has_rights = True
             if (key := theirs[0].key) <= last:  # the service does not sort as S3 does
-                found = await anext(self._stored(key), None)
-                yield Name(key, theirs, found.ours if found and found.key == key else [])
+                yield Name(key, theirs, await self.ours(key))
                 continue
             last, ours = key, []
             while here is not None and here.key <= key:
@@ -316,6 +315,11 @@ class VersionImport:
         while here is not None and not only_theirs:
             yield here
             here = await anext(stored, None)
+
+    async def ours(self, key: str) -> list[Version]:
+        """The versions that one name has now."""
+        found = await anext(self._stored(key), None)
+        return found.ours if found and found.key == key else []
 
     async def _stored(self, prefix: str) -> AsyncIterator[Name]:
         """The names of the folder, without its marker."""

@@ -1,5 +1,6 @@
 """A move from a fake MinIO into a simulated cluster."""
 
+import contextlib  # trial takes a name `suppress` in this module for its own
 from types import SimpleNamespace
 
 from attrs import evolve
@@ -219,6 +220,26 @@ class MoveTests(GatewayCase):
         self.bring(dry_run=True)
         self.patch(run, "Space", SimpleNamespace(of=on_one_disk))
         self.assertIn("share a disk", str(self.assertRaises(UsageError, self.bring)))
+
+    def test_two_moves(self):
+        """A move stops once a later one has begun, so a name with a delete marker is not stored twice."""
+        self.minio.versioning = "Enabled"
+        self.fill({"a": [b"1", None]})
+        step = move.BucketMove._move
+
+        async def overtaken(first, batch):
+            patch.restore()
+            options = ImportOptions(self.minio.url, ("old",), move=True)
+            self.once("list_multipart_uploads", self.kill)
+            with contextlib.suppress(Unavailable):
+                await run._Import(self.fs, self.minio, options, self.fs._context.runtime, Told()).run()
+            self.minio.is_dead = False
+            return await step(first, batch)
+
+        patch = self.patch(move.BucketMove, "_move", overtaken)
+        self.bring()
+        self.assertEqual((self.stored(), self.there()), ({"a": [b"1", None]},) * 2)
+        self.assertIn("taken over", *self.told.errors)
 
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
