@@ -52,15 +52,15 @@ class MediumTests(GatewayCase):
         pool.held.set(pool.size - pool.size // 2)
         self.assertEqual(self.successResultOf(share.for_chunks(1 << 30, 0)), 4 << 20)
 
-    def test_one_log_entry(self):
-        """Medium files that are under way at the same time take one log entry together."""
+    def test_shared_log_entry(self):
+        """Of medium files that come at the same time the first goes at once, and the others share one log entry."""
         self.round_trip(100_000)
         self.cluster.world.run_until(self.cluster.sleep(2.0))  # the first chunk starts a sweep, which logs its place
         raft = self.cluster.meta_servers()[0][1]._raft
         before, contents = raft.applied_index, [sample(200_000 + number, number) for number in range(8)]
         stores = (self.fs.upload(content, f"box/{number}") for number, content in enumerate(contents))
         self.cluster.run(gather(self.gateway.services.runtime.reactor, stores))
-        self.assertEqual(raft.applied_index - before, 1)
+        self.assertEqual(raft.applied_index - before, 2)
         self.assertTrue([self.get(str(number)) for number in range(8)] == contents)
 
     def test_a_server_is_gone(self):
