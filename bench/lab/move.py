@@ -29,7 +29,7 @@ from bench.lab.disks import LoopDisk
 from bench.lab.network import NotPermitted
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.served import ServeCase
-from dfs.test.harness.processes import Process
+from dfs.test.harness.processes import Process, pause
 
 GUIDE = Path(__file__).parents[2] / "doc" / "from-minio.md"
 KEYS = ("minio-user", "minio-secret")
@@ -190,7 +190,7 @@ class MoveCase(ServeCase):
                 peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{command.process.pid}/status").read_text())[0])
             self.empty_minio_trash()
             assert time.monotonic() - began < PATIENCE, command.out
-            time.sleep(0.1)
+            pause(0.1)
         return f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB"
 
     def plain_import(self, disks: int, size: int) -> str:
