@@ -26,45 +26,42 @@ from dfs.client.context.any_member import AnyMember
 from dfs.client.errors import DFSError, FileExists, FileNotFound
 from dfs.client.small.requests import error_of
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import (
     AbortUpload,
     CommitFile,
-    CommitFiles,
     CreateUpload,
-    CreateUploads,
     DeleteFile,
     DeleteFiles,
-    Done,
     FileInfo,
     FilePage,
-    FilesCommitted,
     FilesDeleted,
     FilesOpened,
+    FilesStored,
     GetFile,
     ListFiles,
     OpenFiles,
     Operation,
     RenameFile,
     ReserveUploads,
+    StoreFiles,
     UploadGranted,
-    UploadOutcome,
     UploadsGranted,
 )
 from dfs.simulation.history.linearizability import Verdict, explain
 from dfs.simulation.history.versions import CHANGING
 
 
+@frozen
+class StoreFile:
+    """One part of a StoreFiles.  Its answer is the id of the file, or 0."""
+
+    name: str
+
+
 def parts_of(request: object) -> Sequence[object]:
     """The single requests that a batch consists of; none for any other request."""
-    if isinstance(request, CreateUploads):
-        shape = request.chunk_size, request.replication
-        return [CreateUpload(request.operation, part.name, part.size, *shape, 1) for part in request.uploads]
-    if isinstance(request, CommitFiles):
-        return [
-            CommitFile(request.operation, part.file_id, part.epoch, part.size, part.count, part.digest)
-            for part in request.files
-        ]
+    if isinstance(request, StoreFiles):
+        return [StoreFile(part.name) for part in request.uploads]
     if isinstance(request, DeleteFiles):
         return [DeleteFile(request.operation, part.name, part.file_id) for part in request.files]
     return request.files if isinstance(request, OpenFiles) else ()
@@ -72,10 +69,8 @@ def parts_of(request: object) -> Sequence[object]:
 
 def answers_of(request: object, answer: object) -> Sequence[object]:
     """The answer to each part of a batch; the same error for all if the batch failed."""
-    if isinstance(answer, UploadsGranted) and isinstance(request, CreateUploads):
-        return [_granted(request, answer, outcome) for outcome in answer.outcomes]
-    if isinstance(answer, FilesCommitted):
-        return [Done() if each.refusal is None else error_of(each.refusal) for each in answer.outcomes]
+    if isinstance(answer, FilesStored):
+        return answer.ids
     if isinstance(answer, FilesDeleted):
         return [each.info if each.refusal is None else error_of(each.refusal) for each in answer.outcomes]
     if isinstance(answer, FilesOpened) and isinstance(request, OpenFiles):
@@ -86,20 +81,12 @@ def answers_of(request: object, answer: object) -> Sequence[object]:
     return [answer] * len(parts_of(request))
 
 
-def _granted(request: CreateUploads, answer: UploadsGranted, outcome: UploadOutcome) -> object:
-    if outcome.granted is None:
-        assert outcome.refusal is not None
-        return error_of(outcome.refusal)
-    shape = request.chunk_size, request.replication
-    return UploadGranted(outcome.granted.file_id, 1, answer.lease_ms, *shape, None, False, ())
-
-
 def _missing(file: GetFile) -> FileNotFound:
     return FileNotFound(f"there is no file {file.name or file.file_id}")
 
 
 UNKNOWN = bytes(32)
-"""The digest of a commit that nobody here asked for: see MetadataHistory.may_commit."""
+"""The digest of a commit that nobody here asked for: see MetadataHistory.reserved."""
 
 Answered = tuple[object, object]
 """A request with its answer, None as long as there is none."""
@@ -158,7 +145,7 @@ NONE = 0
 """No file has the name."""
 
 ANY = -1
-"""Some file has it, and nobody knows which: a rename to it was not answered."""
+"""Some file has it, and nobody knows which: a rename to it, or a StoreFiles, was not answered."""
 
 
 @frozen
@@ -239,7 +226,7 @@ class Step:
         return f"{self.text}: {self.rule.value}, {self.file_id:x} [{self.began}, {self.ended or ''}]"
 
 
-JUDGED = CreateUpload | CommitFile | AbortUpload | DeleteFile | RenameFile | GetFile | ListFiles
+JUDGED = CreateUpload | CommitFile | StoreFile | AbortUpload | DeleteFile | RenameFile | GetFile | ListFiles
 """The requests that are recorded."""
 
 
@@ -283,21 +270,19 @@ class MetadataHistory:
         """Record its answer or error.  Other ends say nothing about its effect."""
         self._position += 1
         if isinstance(answer, UploadGranted | FileInfo | FilePage | FileExists | FileNotFound) or (
-            isinstance(asked.request, AbortUpload | CommitFile) and not isinstance(answer, BaseException)
+            isinstance(asked.request, AbortUpload | CommitFile | StoreFile) and not isinstance(answer, BaseException)
         ):
             asked.ended, asked.answer = self._position, answer
             if isinstance(answer, DFSError):  # as it was raised it would keep the frames that it came through
                 asked.answer = type(answer)(answer.message)
         if isinstance(answer, UploadGranted) and isinstance(asked.request, CreateUpload):
             self._names[answer.file_id] = asked.request.name
-
-    def may_commit(self, asked: RequestRecord, granted: UploadGranted) -> None:
-        """Record that a small file may be committed by its chunk server at any time from now on, or never."""
-        commit = CommitFile(asked.request.operation, granted.file_id, granted.epoch, 0, 1, bytes(32))
-        self.begin(asked.client, commit, asked.time)
+        elif isinstance(answer, int) and answer:
+            self._names[answer] = asked.request.name
 
     def reserved(self, client: str, request: ReserveUploads, answer: UploadsGranted, time: float) -> None:
-        """The same for reserved ids.  Their grant says nothing of the name: a deposed leader may have given it."""
+        """Record that a chunk server may commit these files at any time from now on, or never.  Their grant says
+        nothing of the name: a deposed leader may have given it."""
         for part, outcome in zip(request.uploads, answer.outcomes, strict=True):
             if outcome.granted is not None:
                 self._names[outcome.granted.file_id] = part.name
@@ -340,7 +325,7 @@ class MetadataHistory:
 
     def _name(self, asked: RequestRecord) -> str | None:
         request = asked.request
-        if isinstance(request, CreateUpload | DeleteFile | GetFile) and request.name is not None:
+        if isinstance(request, CreateUpload | StoreFile | DeleteFile | GetFile) and request.name is not None:
             return request.name
         if isinstance(request, CommitFile | GetFile) and isinstance(asked.answer, FileInfo):
             return asked.answer.name
@@ -352,6 +337,10 @@ class MetadataHistory:
         if isinstance(request, CreateUpload):
             rule = {UploadGranted: Rule.ABSENT, FileExists: Rule.TAKEN}.get(type(answer))
             return None if rule is None else step(asked, rule, NONE)
+        if isinstance(request, StoreFile) and not isinstance(answer, int):
+            return None if asked.ended else step(asked, Rule.ARRIVE, ANY)
+        if isinstance(request, StoreFile):
+            return step(asked, Rule.COMMIT, answer) if answer else None
         if isinstance(request, GetFile):
             return self._look(asked)
         if isinstance(request, AbortUpload):
@@ -467,12 +456,8 @@ class RecordedCaller:
         for asked, answer in zip(parts, answers, strict=True):
             assert asked is not None
             self._history.end(asked, answer)
-            if isinstance(answer, UploadGranted):
-                self._history.may_commit(asked, answer)
         return result
 
     def _ended(self, result: Any, asked: RequestRecord) -> Any:
         self._history.end(asked, result.value if isinstance(result, Failure) else result)
-        if isinstance(result, UploadGranted) and 0 < (result.size or 0) <= MAX_SMALL:
-            self._history.may_commit(asked, result)
         return result

@@ -11,30 +11,23 @@ from dfs.client.errors import FileExists, FileNotFound
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import (
     CommitFile,
-    CommitFiles,
-    CommitRefusal,
     CreateUpload,
-    CreateUploads,
     DeleteFile,
     FileInfo,
     FilePage,
-    FilesCommitted,
     FilesOpened,
-    FinishedUpload,
+    FilesStored,
     GetFile,
-    GrantedUpload,
     ListFiles,
     NewUpload,
     OpenedFile,
     OpenFiles,
     Operation,
-    Refusal,
     RenameFile,
+    StoreFiles,
     UploadGranted,
-    UploadOutcome,
-    UploadsGranted,
 )
-from dfs.protocol.values import FileId, Generation
+from dfs.protocol.values import FileId
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RequestRecord
 
 OPERATION = Operation(bytes(16), 1, 1)
@@ -238,6 +231,9 @@ class MetadataHistoryTests(SynchronousTestCase):
         self.assertTrue(self.right())
 
 
+STORE = StoreFiles(OPERATION, 65536, 3, (NewUpload("n", 0),), None, "", ())
+
+
 class BatchTests(SynchronousTestCase):
     """Batches through a client's caller are judged part by part."""
 
@@ -253,28 +249,20 @@ class BatchTests(SynchronousTestCase):
         return metadata_history.violations()
 
     def test_parts(self) -> None:
-        """A commit in a batch is a commit of its name; one that was refused, or lost, explains what it can (S26)."""
-        batch = CommitFiles(OPERATION, (FinishedUpload(FileId(1), 1, 0, 0, bytes(32)),))
-        done, refused = CommitRefusal(None), CommitRefusal(Refusal(FileExists.code, "taken", ""))
-        self.assertEqual(self.judged(batch, FilesCommitted((done,))), [])
-        self.assertEqual(self.judged(batch, Disconnected("lost")), [])
-        self.assertNotEqual(self.judged(batch, FilesCommitted((refused,))), [])
+        """A stored file gets its name; one whose answer was lost may have got it, and a refused one has not (S26)."""
+        self.assertEqual(self.judged(STORE, FilesStored((1,), 3)), [])
+        self.assertEqual(self.judged(STORE, Disconnected("lost")), [])
+        self.assertNotEqual(self.judged(STORE, FilesStored((0,), 3)), [])
+        self.assertNotEqual(self.judged(STORE, FilesStored((2,), 3)), [])
 
-    def test_creates_and_looks(self) -> None:
-        """A create that was granted says that nobody had the name; so does a file that could not be opened."""
-        grant = UploadOutcome(GrantedUpload(FileId(2), Generation(1), bytes(32)), None)
-        uploads = CreateUploads(OPERATION, 65536, 3, (NewUpload("n", 1),))
-        batch = CommitFiles(OPERATION, (FinishedUpload(FileId(1), 1, 0, 0, bytes(32)),))
-        for request, answer in (
-            (uploads, UploadsGranted(1000, (), 2, 0, (grant,))),
-            (OpenFiles((LOOK,)), FilesOpened((OpenedFile(None, None),))),
-        ):
-            metadata_history = MetadataHistory()
-            metadata_history.end(_begun(metadata_history, create()), granted(1))
-            for asked, answered in ((batch, FilesCommitted((CommitRefusal(None),))), (request, answer)):
-                caller: Any = FixedCaller(answered)
-                self.successResultOf(RecordedCaller(caller, metadata_history, "c", lambda: 0.0).call(asked))
-            self.assertNotEqual(metadata_history.violations(), [])
+    def test_looks(self) -> None:
+        """A file that could not be opened says that nobody had the name."""
+        metadata_history = MetadataHistory()
+        missing = FilesOpened((OpenedFile(None, None),))
+        for asked, answered in (STORE, FilesStored((1,), 3)), (OpenFiles((LOOK,)), missing):
+            caller: Any = FixedCaller(answered)
+            self.successResultOf(RecordedCaller(caller, metadata_history, "c", lambda: 0.0).call(asked))
+        self.assertNotEqual(metadata_history.violations(), [])
 
 
 class FixedCaller:
