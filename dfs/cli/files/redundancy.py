@@ -72,7 +72,7 @@ async def _use_fast_shards(client: Client, options: argparse.Namespace, threads:
     if options.json:
         print_json({"fast_shards": True})
     else:
-        print("New shards get a fast hash. Stored files stay as they are.")
+        print("New shards get a fast hash. Stored files get one when their redundancy changes.")
     return 0
 
 

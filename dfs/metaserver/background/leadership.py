@@ -38,7 +38,6 @@ from dfs.metaserver.background import (
     warnings,
 )
 from dfs.metaserver.cluster import disk_space
-from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.cluster.identity import members as pinned_members
 from dfs.metaserver.leader import read_only
 from dfs.metaserver.leader.leader import Leader
@@ -154,8 +153,6 @@ class Leadership:
             await read_only.begin(services)
         await database.look(lambda _: services.machine.take_events())  # what they say is in the tables, read next
         if not await database.look(founding.is_begun):
-            if services.config.fast_shards:
-                await leader.feature_level.pin(FAST_SHARDS)
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
         await leader.feature_level.pin_floor()

@@ -23,6 +23,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
+from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
@@ -30,6 +31,7 @@ from dfs.metaserver.requests.at_rest import check_admitted
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import NodeRecord, Standing
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_CHUNK_SERVERS
@@ -74,6 +76,9 @@ class ChunkServerRequests:
             raise Forbidden(f"{request.name} is too old for the shards of this cluster", hint="upgrade it")
         if request.position is not None:  # before it gets any order
             await leader.note_witness(Fork(request.position, request.name))
+        is_first = services.config.fast_shards and peer.level >= FAST_SHARDS_LEVEL and not services.roster.numbers()
+        if is_first and await services.database.look(_is_unused):
+            await leader.feature_level.pin(FAST_SHARDS)
         known = await services.database.look(_known, request.incarnation)
         leader.check()
         if known is not None:
@@ -243,6 +248,12 @@ class ChunkServerRequests:
 class _Known:
     number: int
     record: NodeRecord
+
+
+def _is_unused(store: IKeyValueStore) -> bool:
+    """Whether the cluster is new.  One that is rebuilt begins with empty tables too, but may have old clients."""
+    state = Transaction.for_reading(store)
+    return state.get(schema.REBUILD) is None and not state.head.files
 
 
 def _known(store: IKeyValueStore, incarnation: bytes) -> _Known | None:
