@@ -148,7 +148,8 @@ class HealthTests(BrowserCase):
         subprocess.run(["umount", "--lazy", one, two], check=True)
         self.until(lambda: "Only 1 of 3" in str(self.health()["problems"]), "the end of both members")
         health = self.agree("no leader", "No file can be read or stored.", ["no-leader"], None, "unavailable", False)
-        bring_back, recover = health["problems"][0]["advice"]
+        bring_back, look, recover = health["problems"][0]["advice"]
+        self.assertIn("--read-only", look["commands"][0])
         self.assertEqual(bring_back["text"], f"Bring back {one} on nas1 and {two} on nas1.")
         self.follow(recover)
         self.until(lambda: self.health()["headline"] == "New files get only one copy.", "the news of one disk")
@@ -223,4 +224,5 @@ class HealthTests(BrowserCase):
         self.told("began", "The trash ends early")
         for disk in disks:
             os.remove(os.path.join(disk, "first"))
-        self.until(lambda: not self.health()["problems"], "room")
+        self.until(lambda: [each["kind"] for each in self.health()["problems"]] == ["trash"], "room")
+        self.assertIn("has ended early", self.health()["problems"][0]["summary"])
