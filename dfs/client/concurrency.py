@@ -162,19 +162,18 @@ def pause(reactor: Any, seconds: float) -> Deferred[None]:
 @contextmanager
 def every(reactor: Any, seconds: float, look: Callable[[], None]) -> Iterator[None]:
     """Call ``look`` at this interval while the block runs."""
-    timer: Any
-
-    def tick() -> None:
-        nonlocal timer
-        timer = reactor.callLater(seconds, tick)
-        look()
-
-    timer = reactor.callLater(seconds, tick)
+    timers: list[Any] = []  # a closure that calls itself would keep the buffers behind `look` until a collection
+    timers.append(reactor.callLater(seconds, _tick, reactor, seconds, look, timers))
     try:
         yield
     finally:
-        if timer.active():
-            timer.cancel()
+        if timers[0].active():
+            timers[0].cancel()
+
+
+def _tick(reactor: Any, seconds: float, look: Callable[[], None], timers: list[Any]) -> None:
+    timers[0] = reactor.callLater(seconds, _tick, reactor, seconds, look, timers)
+    look()
 
 
 async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:

@@ -71,8 +71,6 @@ UNSUPPORTED = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL, errno.ESPIPE)
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 """What Linux draws anew at each start of the machine."""
 
-"""Bytes of a descriptor's number in a message."""
-
 PERMISSIONS = 0o777  # without those that let a program run as somebody else
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700

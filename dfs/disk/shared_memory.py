@@ -10,10 +10,11 @@ from __future__ import annotations
 import ctypes
 import errno
 import fcntl
+import gc
 import mmap
 import os
 import re
-from weakref import WeakValueDictionary
+from weakref import WeakSet, WeakValueDictionary
 
 from zope.interface import implementer
 
@@ -25,6 +26,7 @@ MFD_CLOEXEC, MFD_ALLOW_SEALING, F_ADD_SEALS, F_GET_SEALS, F_SEAL_SHRINK = 1, 2, 
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _mapped: WeakValueDictionary[str, mmap.mmap] = WeakValueDictionary()
+_closed: WeakSet[mmap.mmap] = WeakSet()
 
 
 def memory_file(name: str) -> int:
@@ -40,19 +42,23 @@ class SharedMemory:
     """Raises OSError."""
 
     def __init__(self, length: int) -> None:
+        if _closed:  # the frames of a failed upload may be all that keeps a former one mapped
+            gc.collect()
         name = f"dfs-{os.urandom(16).hex()}"
         self._file = file = os.fdopen(memory_file(name), "r+b", buffering=0)
         self.address = f"/proc/{os.getpid()}/fd/{file.fileno()} {name}"
         try:
             file.truncate(length)
             fcntl.fcntl(file, F_ADD_SEALS, F_SEAL_SHRINK)
-            self.view = memoryview(mmap.mmap(file.fileno(), length))
+            self._mapping = mmap.mmap(file.fileno(), length)
+            self.view = memoryview(self._mapping)
         except OSError:
             file.close()
             raise
 
     def close(self) -> None:
         self._file.close()
+        _closed.add(self._mapping)
 
 
 def view_of(address: str) -> memoryview:

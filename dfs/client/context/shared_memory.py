@@ -21,6 +21,7 @@ _log = Logger()
 
 PAGE = 4096
 SPARE = 8 << 20  # bytes for the slots of small files, for which a gateway counts twice their length anyway
+LARGEST = 1 << 30  # offsets have 32 bits
 IDLE = 5.0  # seconds after which unused memory goes back to the system
 HELD_OFF = 60.0  # seconds for which sockets are used after the servers did not store from shared memory
 
@@ -45,7 +46,7 @@ class SharedMemory:
     """
 
     def __init__(self, reactor: Any, machine: IMachine, size: int) -> None:
-        self.size, self.is_offered = size, False
+        self.size, self.is_offered = min(size, LARGEST), False
         self._reactor, self._machine = reactor, machine
         self._memory: ISharedMemory | None = None
         self._gaps: list[tuple[int, int]] = []  # start and end of what is free, in order

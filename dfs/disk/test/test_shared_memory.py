@@ -1,8 +1,10 @@
 """Real shared memory.  Its address comes from a client, so it must lead to nothing else."""
 
+import gc
 import os
 import subprocess
 import sys
+from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -20,6 +22,19 @@ class SharedMemoryTests(SynchronousTestCase):
         self.memory = self.machine.share_memory(11)
         self.addCleanup(self.memory.close)
         self.memory.view[:] = b"firstsecond"
+
+    def test_failed_upload_keeps_none(self):
+        """Memory that only a cycle holds is gone before the next one is made."""
+        gc.disable()
+        self.addCleanup(gc.enable)
+        cycle = [self.machine.share_memory(11)]
+        cycle.append(cycle)
+        cycle[0].close()
+        name = cycle[0].address.split()[1]
+        del cycle
+        self.assertIn(name, Path("/proc/self/maps").read_text())
+        self.machine.share_memory(11).close()
+        self.assertNotIn(name, Path("/proc/self/maps").read_text())
 
     def refused(self, address):
         return self.assertRaises(DiskError, self.machine.map_memory, address).reason
