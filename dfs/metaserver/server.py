@@ -7,7 +7,7 @@ it answers nothing more, and ``on_fatal`` is called with a sentence that tells t
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -220,6 +220,10 @@ class MetaServer(Service):
         return Deferred.fromCoroutine(self._not_started_cleanly(failure))
 
     # ---- stop
+
+    def move_peers(self, addresses: Mapping[str, str]) -> None:
+        """Dial the other members at these addresses from now on."""
+        self._transport.members_moved(addresses)
 
     def stopService(self) -> Deferred[None]:
         """Orderly: hand leadership over, answer nothing new, close what is open.  Fires when everything is closed."""

@@ -18,11 +18,18 @@ class Members(Mapping[str, str]):
         self._known, self._is_fixed = dict(known), is_fixed
         self._addresses = dict(sorted(known.items()))
         self._since: dict[str, float] = {}
+        self._moved: dict[str, str] = {}
+
+    def moved(self, addresses: Mapping[str, str]) -> None:
+        """`dfs serve` knows these addresses.  They count more than the flags and Raft, and make nobody a member."""
+        self._moved = {name: address for name, address in self._moved.items() if name in self} | dict(addresses)
+        self._addresses = {name: addresses.get(name, former) for name, former in self._addresses.items()}
 
     def changed(self, contacts: Mapping[str, str], now: float) -> None:
         """The members now; one without an address keeps that of the flags, and is left out if there is none."""
         if self._is_fixed:
             return
+        contacts = {name: self._moved.get(name, contact) for name, contact in contacts.items()}
         self._since = {name: self._since.get(name, now) for name in contacts if name not in self._known}
         found = {name: contact or self._known.get(name, "") for name, contact in sorted(contacts.items())}
         self._addresses = {name: address for name, address in found.items() if address}

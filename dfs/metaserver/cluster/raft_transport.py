@@ -116,6 +116,15 @@ class RaftTransport:
         self._members.changed(members, self._runtime.reactor.seconds())
         for name in self._strangers - members.keys():
             self._is_known(name)
+        self._redial(former)
+
+    def members_moved(self, addresses: Mapping[str, str]) -> None:
+        """See :meth:`Members.moved`."""
+        former = dict(self._members)
+        self._members.moved(addresses)
+        self._redial(former)
+
+    def _redial(self, former: Mapping[str, str]) -> None:
         for purpose, name in list(self._links):
             if self._members.get(name) != former.get(name):
                 link = self._links.pop((purpose, name))
