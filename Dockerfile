@@ -17,10 +17,10 @@ RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini c
     && useradd --system --uid 900 --home-dir /var/lib/dfs dfs \
     && install -d -o dfs -g dfs -m 1777 /var/lib/dfs /data /data1 /data2 /data3 /data4 /bitnami/minio/data
 COPY --from=build /opt/dfs /opt/dfs
-COPY tools/container-entry.sh /opt/container/entry
 COPY tools/container-mc.sh /opt/container/mc
-COPY tools/container_user.py /opt/container/dfs
-ENV PATH=/opt/container:/opt/dfs/bin:$PATH HOME=/var/lib/dfs
+COPY tools/container.py /opt/container/dfs
+RUN ln -s dfs /opt/container/entry && ln -s dfs /opt/container/minio
+ENV PATH=/opt/container:/opt/dfs/bin:$PATH HOME=/var/lib/dfs DFS_CONTAINER=1
 WORKDIR /var/lib/dfs
 VOLUME /var/lib/dfs
 EXPOSE 9000 9443
@@ -28,4 +28,3 @@ EXPOSE 9000 9443
 HEALTHCHECK --interval=10s --timeout=15s --start-period=5m CMD ["mc", "ready", "local"]
 # There is no USER, because `dfs` becomes the owner of its volumes.
 ENTRYPOINT ["tini", "--", "entry"]
-CMD ["dfs", "serve", "data"]

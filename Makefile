@@ -15,7 +15,7 @@ MINUTES ?= 10
 # Groups, or parts of the names of tests.
 ONLY =
 
-.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos lab soak planted bench-check clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos kubernetes lab soak planted bench-check clean
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
@@ -33,6 +33,7 @@ help:
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, full disks, blind hunts'
 	@echo 'make chaos            ten minutes of faults on three machines of dfs serve; needs root'
+	@echo 'make kubernetes       the chart on a real kubelet, with a rolling update; needs root'
 	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
 	@echo 'make bench-check      count what an operation costs: calls, receives, sends, jobs, syncs; none may grow'
 	@echo 'make clean            remove what was made, but not .venv'
@@ -81,6 +82,9 @@ test-long: setup
 
 chaos: setup
 	@$(RUN) -m bench.chaos --minutes $(MINUTES) --seed $(SEED)
+
+kubernetes: setup
+	@$(RUN) -m twisted.trial --temp-directory .build/trial-kubernetes bench.lab.kubernetes
 
 lab: setup
 	@$(RUN) tools/check.py lab

@@ -5,7 +5,7 @@ if [ "$*" != "ready local" ]; then
     exit 2
 fi
 door=${DFS_GATEWAY:-9000}
-[ -s /dev/shm/dfs-gateway ] && read -r door < /dev/shm/dfs-gateway  # see container_user.py
+[ -s /dev/shm/dfs-gateway ] && read -r door < /dev/shm/dfs-gateway  # see container.py
 case $door in
     *:*) ;;
     *) door=${DFS_ADDRESS:-127.0.0.1}:$door ;;

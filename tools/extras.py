@@ -4,7 +4,7 @@
 
 Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Helm and Kubernetes' API server into .build/.
 With --system, Debian's packages are installed too, and root gets a small system in .build/.  The laboratory boots it,
-and builds the container image on it.
+and builds the container image on it, with the Docker of tools/engine.sh if the machine has none.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
@@ -26,26 +26,28 @@ OIDC = ROOT / ".build" / "oidc"
 MINIO = ROOT / ".build" / "minio"
 KUBERNETES = ROOT / ".build" / "kubernetes"
 SYSTEM = ROOT / ".build" / "system"
+ENGINE = ROOT / "tools" / "engine.sh"
 PACKAGES = {
-    "buildah": "buildah",
     "cc": "gcc libc6-dev",
     "chromium": "chromium",
     "debootstrap": "debootstrap",
+    "dpkg-scanpackages": "dpkg-dev",
     "fish": "fish",
     "fusermount3": "fuse3",
     "git": "git",
+    "iptables": "iptables",
     "linux.uml": "user-mode-linux",
     "losetup": "mount",
     "mkfs.ext4": "e2fsprogs",
     "mkfs.xfs": "xfsprogs",
     "mkfs.btrfs": "btrfs-progs",
     "npm": "npm",
-    "podman": "podman",
     "rsync": "rsync",
     "sqlite3": "sqlite3",
     "strace": "strace",
     "systemd-nspawn": "systemd-container",
     "tc": "iproute2",
+    "tini-static": "tini",
     "vim": "vim",
     "zsh": "zsh",
 }
@@ -105,6 +107,12 @@ def install_system() -> None:
         could_not("a small system, which comes by debootstrap,")
 
 
+def install_engine() -> None:
+    install_system()
+    if not run(["docker", "info"], APT_TIMEOUT) and not run([str(ENGINE), "fetch", str(ROOT)], APT_TIMEOUT):
+        could_not("a Docker engine")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description="Install what some tests need beyond `make setup`.")
     parser.add_argument("--system", action="store_true", help="also Debian's packages; needs root or sudo")
@@ -113,7 +121,7 @@ def main() -> None:
     if options.system:
         install_packages()
     with ThreadPoolExecutor(1) as beside:
-        system = beside.submit(install_system if options.system else lambda: None)
+        system = beside.submit(install_engine if options.system else lambda: None)
         install_playwright()
         install_by_npm("axe-core", 4, AXE)
         install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js

@@ -1,7 +1,7 @@
 """The Helm chart.  A real API server accepts it, and its commands run in namespaces.
 
-There is no kubelet.  The test plays its part: it gives each pod a host name, an address, volumes, variables and
-/etc/hosts, and asks the probes.
+The real kubelet of kubernetes.py takes too long for every run. Here the test plays its part: it gives each pod a
+host name, an address, volumes, variables and /etc/hosts, and asks the probes.
 """
 
 from __future__ import annotations
@@ -185,15 +185,6 @@ class PodTests(ChartCase):
         for client in clients:
             for name in self.stored:
                 self.assertEqual(client.get_object(Bucket="media", Key=name)["Body"].read(), content(name))
-
-    def test_one_pod(self) -> None:
-        """A single pod uses all its volumes, and has its files at a new address."""
-        self.render("volumes.count=4")
-        for number in (10, 20):
-            self.delete(0)
-            self.create(0, number)
-            self.compare()
-        self.assertIn("erasure code 2+2", self.serving(self.pods[0]).out)
 
     def test_three_pods(self) -> None:
         """They form one cluster, and keep it through new addresses, exchanged ones, and the loss of pod 0's volume."""

@@ -1,137 +1,148 @@
-"""The Dockerfile, built by podman on a stand-in for its base: the system of `make setup-system`, with Debian's Python.
-
-`buildah run` runs the image's commands in a chroot, which needs no control groups.  The test mounts what an
-engine would.  It is one test, because the build takes most of the time.  The base stays in .build/containers.
-"""
+"""The image on a real engine.  It is one story, because the build takes most of the time."""
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
-import shutil
-import signal
-import ssl
-import subprocess
+import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
+from urllib.request import ProxyHandler, Request, build_opener
 
 from twisted.trial.unittest import SkipTest
 
-from dfs.test.functional.served import ServeCase, Served
+from bench.lab.engine import IMAGE, EngineCase
+from dfs.runtime.address import Address
+from dfs.serve.network import why_not_free
 from dfs.test.pieces import ROOT
 
-SYSTEM = ROOT / ".build" / "system"
-STORE = [f"--root={ROOT}/.build/containers", f"--runroot={ROOT}/.build/containers-run"]
-BASE = """FROM scratch
-COPY . /
-ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin PIP_CERT=/run/authorities.pem
-RUN apt-get update && apt-get install -y --no-install-recommends python3-venv python3-dev
-"""
+URL = "http://127.0.0.1:9000"
 KEYS = {"access_key_id": "minio-user", "secret_access_key": "minio-password"}
-MINIO = ["MINIO_ROOT_USER=minio-user", "MINIO_ROOT_PASSWORD=minio-password", "MINIO_DEFAULT_BUCKETS=media"]
+OLDER_NAMES = {"MINIO_ACCESS_KEY": "minio-user", "MINIO_SECRET_KEY": "minio-password", "MINIO_DEFAULT_BUCKETS": "media"}
+MINIO = {
+    "command": 'server /data --console-address ":9001"',
+    "environment": OLDER_NAMES | {"MINIO_SERVER_URL": "http://s3.test:9000"},
+    "ports": ["127.0.0.1:9000:9000", "127.0.0.1:9001:9001"],
+    "volumes": ["data:/data"],
+    "healthcheck": {"test": ["CMD", "curl", "-f", "http://localhost:9000/minio/health/live"], "interval": "2s"},
+}
+"""A service that was written for MinIO, without its image."""
 
 
-def terminate_init(pid: int) -> None:
-    """SIGTERM to the tini below this process, as an engine sends it.  Any thread of buildah may have started it."""
-    if Path(f"/proc/{pid}/comm").read_text() == "tini\n":
-        os.kill(pid, signal.SIGTERM)
-        return
-    for children in Path(f"/proc/{pid}/task").glob("*/children"):
-        for child in children.read_text().split():
-            terminate_init(int(child))
-
-
-class ImageTests(ServeCase):
+class ImageTests(EngineCase):
     def setUp(self) -> None:
         super().setUp()
-        if os.geteuid() or not SYSTEM.exists() or not all(map(shutil.which, ("podman", "buildah"))):
-            raise SkipTest("no image can be built here: that takes root and `make setup-system`")
-        self.drives("trial")  # skips the test if nothing can be mounted
-        Path(self.folder, "Base").write_text(BASE)
-        build = ["podman", *STORE, "build", "--isolation=chroot", "--format=docker", "--pull=never"]
-        self.must(*build, "--tag=dfs-base", f"--file={self.folder}/Base", str(SYSTEM))
-        authorities = f"--volume={ssl.get_default_verify_paths().cafile}:/run/authorities.pem:ro"
-        build.append("--layers=false")  # storing each step costs more than a later run would save
-        self.must(*build, "--tag=dfs", "--build-arg=BASE=localhost/dfs-base", authorities, str(ROOT))
-        self.image = json.loads(self.must("buildah", *STORE, "inspect", "--type=image", "dfs"))["Docker"]["config"]
-        self.container = self.must("buildah", *STORE, "from", "--pull-never", "dfs")
-        self.addCleanup(self.must, "buildah", *STORE, "rm", self.container)
-        self.must("buildah", *STORE, "config", "--volume=/var/lib/dfs-", self.container)  # it would hide the test's
-        self.root = self.must("buildah", *STORE, "mount", self.container)
+        if busy := why_not_free(Address("127.0.0.1", 9000)) or why_not_free(Address("127.0.0.1", 9001)):
+            raise SkipTest(f"the ports 9000 and 9001 are needed: {busy}")
+        self.project = Path(self.folder, f"dfs-test-{os.getpid()}")
+        self.project.mkdir()
+        self.addCleanup(self.compose, "down", "--volumes", "--timeout=0")
 
-    def must(self, *words: str) -> str:
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        self.assertEqual(done.returncode, 0, done.stdout[-3000:] + done.stderr)
-        return done.stdout.strip()
+    def compose(self, *words: str) -> str:
+        return self.must("docker", "compose", *words, folder=self.project)
 
-    def volume(self, name: str, owner: int, mode: int = 0o755) -> Path:
-        path = Path(*self.drives(name))
-        os.chown(path, owner, owner)
-        path.chmod(mode)
-        return path
+    def write(self, **changes: Any) -> None:
+        """MinIO's file with our image.  None removes a key."""
+        service = {key: value for key, value in (MINIO | {"image": IMAGE} | changes).items() if value is not None}
+        service["healthcheck"] = {"retries": 60} | service["healthcheck"]
+        file = {"services": {"dfs": service}, "volumes": {"data": None}}
+        (self.project / "compose.yaml").write_text(json.dumps(file))
 
-    def create(self, volumes: dict[str, Path], *flags: str) -> None:
-        """Prepare a new container.  The folders of its root are read-only, except /run, where buildah writes."""
-        number, home = len(self.served), os.stat(f"{self.root}/var/lib/dfs")
-        memory = self.volume(f"shm{number}", 0, 0o1777)  # the chroot gets the /dev of its caller
-        private = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /dev/shm && exec "$@"', str(memory)]
-        fresh = {"/var/lib/dfs": self.volume(f"home{number}", home.st_uid, home.st_mode)}
-        folders = ("etc", "home", "opt", "root", "tmp", "usr", "var")
-        mounts = [f"--volume={self.root}/{name}:/{name}:ro" for name in folders]
-        mounts += [f"--volume={path}:{inside}" for inside, path in (fresh | volumes).items()]
-        variables = [f"--env={each}" for each in (*MINIO, f"DFS_ADDRESS={self.address(1)}")]
-        run = [*private, "buildah", *STORE, "run", "--isolation=chroot"]
-        self.inside = [*run, *mounts, *variables, *flags, self.container, "--"]
+    def up(self, **changes: Any) -> None:
+        self.write(**changes)
+        done = self.attempt("docker", "compose", "up", "--detach", "--wait", folder=self.project)
+        self.assertEqual(done.returncode, 0, self.compose("logs"))
 
-    def launch(self, *command: str) -> Served:
-        log = Path(self.folder, f"log{len(self.served)}")
-        with log.open("wb") as out:
-            words = [*self.inside, *self.image["Entrypoint"], *(command or self.image["Cmd"])]
-            process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
-        self.served.append(served := Served(process, log, log))
-        self.addCleanup(self.stop, served)
-        return served
+    def refusal(self, **changes: Any) -> str:
+        self.write(**changes)
+        done = self.attempt("docker", "compose", "run", "--rm", "-T", "dfs", folder=self.project)
+        self.assertEqual(done.returncode, 2, done.stderr)
+        return done.stderr
 
-    def stop(self, served: Served) -> int:
-        if served.process.poll() is None:
-            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it is ending by itself
-                terminate_init(served.process.pid)
-        return served.process.wait(70)
+    def inside(self, *words: str) -> str:
+        return self.compose("exec", "-T", "dfs", *words)
 
-    def health(self) -> str:
-        """What the image's check prints if it passes."""
-        check = [*self.inside, *self.image["Healthcheck"]["Test"][1:]]
-        done = subprocess.run(check, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        return "" if done.returncode else done.stdout.strip()
+    def console_page(self) -> str:
+        request = Request("http://127.0.0.1:9001/", headers={"Accept": "text/html"})
+        with build_opener(ProxyHandler({})).open(request, timeout=30) as answer:
+            return str(answer.url)
 
-    def test_volumes(self) -> None:
-        """The image serves volumes of any owner without root and without writing elsewhere, and tells its health."""
-        home = self.volume("of-root", 0)
-        self.create({"/var/lib/dfs": home})
-        served = self.serving(self.launch("--gateway", "9100"))
-        self.until(lambda: self.health() == "ok", "health")
-        self.s3(f"http://{self.address(1)}:9100", KEYS).put_object(Bucket="media", Key="a", Body=b"text")
-        self.assertEqual(self.stop(served), 0)
-        self.assertEqual(self.health(), "")
+    def test_story(self) -> None:
+        """The README's lines, and then a compose file for MinIO in which only the image is changed."""
+        for step in self.readme, self.in_place_of_minio, self.volume_is_passed_over, self.owners, self.first_image:
+            step()
+            self.compose("down", "--volumes")
 
-        self.create({"/var/lib/dfs": home})
-        served = self.serving(self.launch())
-        self.assertEqual(self.must(*self.inside, "dfs", "cat", "media/a"), "text")
-        self.assertEqual(self.stop(served), 0)
-        self.assertEqual({path.stat().st_uid for path in home.rglob("*")}, {900})
+    def readme(self) -> None:
+        (self.project / "compose.yaml").write_text((ROOT / "compose.yaml").read_text())
+        self.must("docker", "tag", IMAGE, built := f"{self.project.name}-dfs")
+        self.addCleanup(self.attempt, "docker", "rmi", "--force", built)
+        start, _, _, use, *_ = re.findall(r"(?ms)^```\w*\n(.*?)^```", (ROOT / "README.md").read_text())
+        lines = re.sub(r"(?m)^aws .*", "", f"shopt -s expand_aliases\n{start}{use}echo $AWS_ENDPOINT_URL")
+        typed = self.must("bash", "-eo", "pipefail", "-c", lines, folder=self.project)
+        self.assertRegex(typed, rf"(?s)hello\n.*`docker compose up -d`.*{URL}/_console/#login=.*\n{URL}$")
+        self.assertIn("HTTP on port 9000 and HTTPS on port 9443 of this container", self.compose("logs"))
+        invited = self.attempt("docker", "compose", "exec", "-T", "dfs", "dfs", "invite", folder=self.project)
+        self.assertIn("network_mode: host", invited.stderr)
 
-        own, minio = self.volume("of-1000", 1000, 0o700), self.volume("of-minio", 0)
-        (minio / ".minio.sys").mkdir()
-        self.create({"/data": minio})
-        served = self.launch("dfs", "serve", "/data")
-        self.assertEqual(served.process.wait(60), 2)
-        self.assertIn("holds MinIO's data", served.errors)
+    def in_place_of_minio(self) -> None:
+        self.assertRegex(self.refusal(mem_limit="200m"), r"too little\s+raise the memory limit to")
+        self.up(mem_limit="256m", memswap_limit="256m")
+        self.assertTrue(self.console_page().endswith(":9001/_console/"))
+        self.assertIn("http://s3.test:9000/_console/#login=", self.inside("dfs", "console"))
+        s3, content = self.s3(URL, KEYS, send_timeout=300), os.urandom(12 << 20)
 
-        for flags, disks, word in ((["--user=1000:1000"], ["/data1"], "ok"), ([], ["/data", "/data1"], "degraded")):
-            self.create({"/data": minio, "/data1": own}, *flags)
-            served = self.serving(self.launch("dfs", "serve", *disks))
-            self.until(lambda word=word: self.health() == word, word)
-            self.assertIn("media", self.must(*self.inside, "dfs", "ls"))
-            self.assertEqual(self.stop(served), 0)
-        self.assertEqual({path.stat().st_uid for path in own.rglob("*")}, {1000})
-        self.assertEqual([path.stat().st_uid for path in (minio, *minio.rglob("*"))], [0, 0])
+        def round_trip(key: int) -> bool:
+            s3.put_object(Bucket="media", Key=str(key), Body=content)
+            return bool(s3.get_object(Bucket="media", Key=str(key))["Body"].read() == content)
+
+        with ThreadPoolExecutor(10) as pool:
+            self.assertEqual(list(pool.map(round_trip, range(10))), [True] * 10)
+        self.assertEqual(json.loads(self.inside("dfs", "status", "--json"))["health"]["problems"], [])
+
+        self.compose("down")
+        self.up(command=None, volumes=["data:/bitnami/minio/data"])
+        self.assertTrue(self.console_page().endswith(":9001/_console/"))
+        self.assertTrue(self.s3(URL, KEYS).get_object(Bucket="media", Key="7")["Body"].read() == content)
+
+    def volume_is_passed_over(self) -> None:
+        self.assertIn("name the volume /srv instead", self.refusal(command=None, volumes=["data:/srv"]))
+        self.up(command=None, volumes=None)
+        self.assertIn("/var/lib/dfs/data will be deleted with the container", self.compose("logs"))
+        self.s3(URL, KEYS).put_object(Bucket="media", Key="a", Body=b"text")
+        self.up(command=None)  # Compose keeps the anonymous volume
+        told = self.attempt("docker", "compose", "exec", "-T", "dfs", "dfs", "status", folder=self.project).stdout
+        self.assertIn("volume /data is not served", " ".join(told.split()))
+        move = re.search(r"```\n(docker compose stop.*?)```", (ROOT / "doc" / "containers.md").read_text(), re.DOTALL)
+        assert move is not None
+        self.must("bash", "-ec", move[1].replace(" dfs mv", f" {IMAGE} mv"), folder=self.project)
+        self.compose("down")
+        self.up(command=None)
+        self.assertEqual(self.inside("dfs", "cat", "media/a"), "text")
+
+    def owners(self) -> None:
+        """Only an empty folder gets another owner, and MinIO's data is not touched."""
+        own, minio, empty = (Path(self.folder, name) for name in ("of-1000", "of-minio", "of-root"))
+        for folder in own, minio / ".minio.sys", empty:
+            folder.mkdir(parents=True)
+        self.assertIn("dfs import http://", self.refusal(volumes=[f"{minio}:/data"]))
+        self.assertEqual([path.name for path in minio.rglob("*")], [".minio.sys"])
+        if os.geteuid():
+            return
+        os.chown(own, 1000, 1000)
+        volumes, ready = [f"{own}:/data1", f"{empty}:/data2"], {"test": ["CMD", "mc", "ready", "local"]}
+        command = "dfs serve --any-folder --gateway 9100 /data1 /data2"
+        self.up(command=command, volumes=volumes, read_only=True, healthcheck=ready | {"interval": "2s"})
+        self.compose("stop")
+        self.assertEqual({path.stat().st_uid for path in (*own.rglob("*"), *empty.rglob("*"))}, {1000})
+        self.assertEqual(minio.stat().st_uid, 0)
+
+    def first_image(self) -> None:
+        """Its volume holds a local cluster, which goes on as that."""
+        home = {"volumes": ["data:/var/lib/dfs"], "command": None, "environment": None}
+        self.write(**home)
+        made = "dfs cluster up -m 1 -s 3 && echo text | dfs put - a && dfs cluster down"
+        self.compose("run", "--rm", "-T", "--user=900", "dfs", "sh", "-c", made)
+        self.up(**home)
+        self.assertEqual(self.inside("dfs", "cat", "a"), "text")

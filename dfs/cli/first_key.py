@@ -130,9 +130,10 @@ def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, list[
             if secret:
                 raise UsageError("set DFS_SECRET_KEY or DFS_SECRET_KEY_FILE, not both")
             secret = text_of(Path(path).read_bytes()).rstrip("\r\n")
-        if not (access_key or secret or path):
-            access_key, names[0] = minio.read_key(environment, minio.USER)
-            secret, names[1] = minio.read_key(environment, minio.PASSWORD)
+        for user, password in (minio.USER, minio.PASSWORD), (minio.OLDER_USER, minio.OLDER_PASSWORD):
+            if not (access_key or secret or path):
+                access_key, names[0] = minio.read_key(environment, user)
+                secret, names[1] = minio.read_key(environment, password)
         if bool(access_key) != bool(secret):
             raise UsageError(f"set both {' and '.join(names)}, or neither")
         if access_key:

@@ -1,4 +1,4 @@
-"""The variables of a MinIO container, so that a compose file needs only another image and command."""
+"""The variables of a MinIO container, so that a compose file needs only another image."""
 
 from __future__ import annotations
 
@@ -12,7 +12,17 @@ from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.protocol.messages import Right
 from dfs.runtime.settings import text_of
 
-USER, PASSWORD, BUCKETS, DOMAIN = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS", "MINIO_DOMAIN"
+USER, PASSWORD, BUCKETS = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS"
+OLDER_USER, OLDER_PASSWORD = "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"
+DOORS = {
+    "MINIO_ADDRESS": "gateway",
+    "MINIO_CONSOLE_ADDRESS": "console",
+    "MINIO_API_PORT_NUMBER": "gateway",  # these two are Bitnami's
+    "MINIO_CONSOLE_PORT_NUMBER": "console",
+}
+FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url"}
+"""Variables that stand for flags of `dfs serve`.  Those of DOORS do so only in a container: on a machine, the MinIO
+that has these ports may still run."""
 ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"
 SECRETS = "/run/secrets"
 MAX_FILE = 4096

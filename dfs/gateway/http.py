@@ -182,6 +182,7 @@ class HttpServer:
         self.in_flight = 0
         self.stopping = False
         self.hand_over: Callable[[socket.socket, bool], bool] | None = None
+        self.collect: Callable[[], None] = lambda: None  # called when a transfer with large buffers has failed
         self.shed = 0
         self._all_connections, self._all_guests = (self.memory.ledger[n] for n in (Column.CONNECTIONS, Column.GUESTS))
 
@@ -353,11 +354,14 @@ class HttpConnection(protocol.Protocol):
             return False
         self.idle_since = None
         began, exchange = self._reactor.seconds(), request.exchange
-        server.in_flight += 1
+        server.in_flight, keeps_alive = server.in_flight + 1, None
         try:
             response = await self._respond(request)
-            return await self._send(response, exchange, began, head_only=request.method == "HEAD")
+            keeps_alive = await self._send(response, exchange, began, head_only=request.method == "HEAD")
+            return keeps_alive
         finally:
+            if self.share.held and (keeps_alive is None or exchange.status >= 400):
+                server.collect()
             server.end(request)
             exchange.seconds = self._reactor.seconds() - began
             server.finished(exchange)

@@ -1,12 +1,13 @@
 """One bound on the memory of all connections together.
 
 The bound is divided in four.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
-asking, so small requests never wait.  64 to 128 MiB are for the chunks that are on their way to the chunk servers,
+asking, so small requests never wait.  Up to 128 MiB are for the chunks that are on their way to the chunk servers,
 in shared memory or not.  A 32nd is for the :class:`ContentCache`.  The rest is two pools: a quarter for guests, and the
 remainder for requests that have shown a key.  So guests can make only other guests wait.  A request takes a
 :class:`Share` of its pool until it ends:
 
-- A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
+- A request with a large body waits for its share before the body is read.  It is refused when the queue has stood
+  still for PATIENCE, or after LONGEST_WAIT.
 - A long body for a coded folder wants a large chunk.  Only a few get one at a time (:class:`LargeShares`), and the
   others get smaller chunks.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
@@ -42,7 +43,7 @@ PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so ea
 LONGEST_SHARD = LARGE_CODED_CHUNK // 2  # a download reads large chunks shard by shard
 MOST_AHEAD = 4  # chunks that one download fetches at once
 ENTRY = 400  # bytes that a cached file takes beside its content
-PATIENCE = 30.0  # seconds that a request waits for its share
+PATIENCE, LONGEST_WAIT = 30.0, 600.0  # seconds
 LEAST_UPLOADS = 64 << 20
 LONGEST_TURN = 15.0  # seconds that a request waits for a large share at most
 WORTH_A_SECOND = 4 << 20  # bytes of a body; a short one gives up sooner
@@ -69,7 +70,7 @@ class Memory:
         self.ledger = ledger = ledger or Ledger()
         ledger[Column.PROCESSES].set(1)
         ledger.publish()
-        size = max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound // 4))
+        size = max(LEAST_UPLOADS if bound >= 2 * LEAST_UPLOADS else bound * 3 // 8, min(UPLOAD_MEMORY, bound // 4))
         self.uploads = _semaphore(reactor, size, ledger[Column.UPLOADS], ledger[Column.UPLOADS_WAITING])
         pooled = bound - bound // 4 - self.uploads.size - bound // 32
         self.cache = ContentCache(bound // 32, ledger[Column.PROCESSES])
@@ -228,6 +229,7 @@ class Pool:
         self.large = LargeShares(reactor, _semaphore(reactor, size * 5 // 8, large, large_since), uploads)
         self._line = Line(reactor, since, self._serve)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+        self._served = 0  # of those that had to wait
 
     @property
     def free(self) -> int:
@@ -246,7 +248,15 @@ class Pool:
         turn: tuple[int, Deferred[None]] = count, Deferred(lambda _: self._forget(turn))
         self._waiting.append(turn)
         self._line.note(True)
-        await turn[1].addTimeout(PATIENCE, self._reactor, _refuse)
+        end, served = self._reactor.seconds() + LONGEST_WAIT, None
+        try:
+            while not turn[1].called and served != (served := self._served) and self._reactor.seconds() < end:
+                await at_most(self._reactor, PATIENCE, after(turn[1]))
+        finally:
+            if not (has_it := turn[1].called):
+                turn[1].addErrback(lambda failure: failure.trap(CancelledError)).cancel()
+        if not has_it:
+            raise busy()
 
     def _forget(self, turn: tuple[int, Deferred[None]]) -> None:
         self._waiting.remove(turn)
@@ -262,17 +272,13 @@ class Pool:
         while self._waiting and self._waiting[0][0] <= self.free and self._line.is_our_turn:
             count, waiting = self._waiting.popleft()
             self.held.add(count)
-            was_served = True
+            was_served, self._served = True, self._served + 1
             waiting.callback(None)
         self._line.note(bool(self._waiting), was_served)
 
 
 def busy() -> Busy:
     return Busy("other transfers take the gateway's memory; try again, or raise DFS_GATEWAY_MEMORY")
-
-
-def _refuse(*_: object) -> None:
-    raise busy()
 
 
 class Share:

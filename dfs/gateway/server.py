@@ -112,6 +112,8 @@ class Gateway(Service):
             self._listen("http", config.listen, http.factory(None))
         if config.https:
             self._listen("https", config.https, http.factory(self._tls))
+        if config.console:
+            self._listen("http", config.console, http.factory(None))
 
     def _listen(self, scheme: str, description: str, factory: Any) -> None:
         failures: list[Failure] = []
@@ -128,7 +130,8 @@ class Gateway(Service):
             return
         if self._first:
             self._first.start()
-        self._reporter.start([port.getHost() for port in self.ports])
+        announced = self.ports[:-1] if self.services.config.console else self.ports
+        self._reporter.start([port.getHost() for port in announced])
         if not self.services.config.is_read_only:
             self._directory.start()
             self._notifier.start(self._reporter.name)

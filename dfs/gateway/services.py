@@ -48,6 +48,7 @@ class GatewayConfig:
     ready_file: str = ""
     chunk_size: int | None = None
     disk_keys: DiskKeys | None = None
+    console: str = ""
     is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
     def bucket_of(self, host: str) -> str:

@@ -28,7 +28,7 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import check_port_free
-from dfs.runtime.memory import keep_freed_memory, release_when_idle
+from dfs.runtime.memory import Collector, keep_freed_memory, release_when_idle
 from dfs.runtime.options import CHUNK_SIZE, DISK_KEY_FILE, GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
@@ -48,6 +48,7 @@ class Options(DaemonOptions):
         ["key-file", None, None, "The cluster's key file; default: the login in DFS_LOGIN, else DFS_KEY_FILE."],
         ["listen", None, None, f"Where to serve HTTP; default: {DEFAULT_LISTEN}, and nowhere with --https."],
         ["https", None, None, "Where to serve HTTPS, as in tcp:9443."],
+        ["console", None, None, "One more place for HTTP, for those who look for the console on a port of its own."],
         ["cert", None, None, "PEM file of the certificate and its chain; default: one signed by the cluster."],
         ["cert-key", None, None, "PEM file of the certificate's key; default: the file of --cert."],
         ["data", None, None, "Without --cert: folder for certificate.pem, which clients have to trust."],
@@ -71,6 +72,7 @@ class Options(DaemonOptions):
             key_file=key_file,
             listen=self["listen"] or ("" if self["https"] else DEFAULT_LISTEN),
             https=self["https"] or "",
+            console=self["console"] or "",
             domains=parse_domains(self["domain"]) if self["domain"] else (),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
@@ -93,7 +95,7 @@ class Options(DaemonOptions):
         self.certificate = None
         if self.ledger.row:  # the first gateway has the ports and the certificate
             return
-        for description in filter(None, (config.listen, config.https)):
+        for description in filter(None, (config.listen, config.https, config.console)):
             if not description.startswith(("tcp:", "tcp6:")):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
             check_port_free(description)
@@ -162,4 +164,6 @@ def build(
     if found is not None:
         found.keep_fresh(runtime)
     reactor: Any = runtime.reactor  # a SharedReactor wherever the ledger is shared
-    return Gateway(options.config, runtime, found, options.ledger, lambda: float(reactor.waited))
+    gateway = Gateway(options.config, runtime, found, options.ledger, lambda: float(reactor.waited))
+    gateway.services.http.collect = Collector(reactor).soon
+    return gateway

@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import MarksOf, marks_of
+from dfs.kv.engines import CACHE
 from dfs.kv.folder import IStoreFolder, StoreFolder
 from dfs.protocol.interfaces import SPOKEN
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
@@ -16,6 +17,7 @@ from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig
 from dfs.raft.storage.identity import FILE_NAME as IDENTITY_NAME
 from dfs.runtime import options
+from dfs.runtime.capacity import memory_share
 from dfs.runtime.settings import from_setting
 
 OpenTables = Callable[[IDisk, str, str], IStoreFolder]
@@ -25,7 +27,7 @@ def open_tables(disk: IDisk, folder: str, engine: str) -> IStoreFolder:
     """The tables in ``folder`` by one of dfs.kv's engines; also ``memory``, which keeps them through any IDisk.  They
     are made before the log beside them."""
     log = f"{folder.rpartition('/')[0]}/raft/{IDENTITY_NAME}"
-    tables: IStoreFolder = StoreFolder(disk, folder, engine, witness=log)
+    tables: IStoreFolder = StoreFolder(disk, folder, engine, memory_share(CACHE, 32), log)
     return tables
 
 

@@ -15,4 +15,5 @@
     supervisor.py      starts a server again when it ends
     memory.py          how the C library treats freed memory; budget.py: memory that the servers of a process share
     capacity.py        the cores and memory that a process may use; ledger.py: what gateway processes share
+    container.py       whether a process runs in a container or a pod
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -24,9 +25,34 @@ def usable_memory(root: Path = Path("/")) -> int:
     return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *(limit for (limit,) in limits)])
 
 
+def memory_share(most: int, part: int) -> int:
+    """Bytes for a cache or a budget: ``most``, but at most one in ``part`` of the usable memory.  Blocks."""
+    return min(most, usable_memory() // part)
+
+
+def memory_kills(root: Path = Path("/")) -> int:
+    """How many processes of this cgroup, or else of the machine, the kernel has killed for lack of memory.  Blocks."""
+    places = [folder / "memory.oom_control" for folder in _cgroups(root, "memory")]
+    places += [folder / "memory.events" for folder in _cgroups(root, "")]
+    for path in (*places, root / "proc/vmstat"):
+        with suppress(OSError):
+            if found := re.search(r"^oom_kill (\d+)", path.read_text(), re.MULTILINE):
+                return int(found[1])
+    return 0
+
+
 def _numbers(root: Path, controller: str, *names: str) -> Iterator[list[int]]:
+    """Yield the numbers in these cgroup files, for this process's cgroup and each ancestor that sets a limit."""
+    for folder in _cgroups(root, controller):
+        with suppress(OSError, ValueError):  # "max" and -1 mean no limit
+            numbers = [int(word) for name in names for word in (folder / name).read_text().split()]
+            if min(numbers) > 0:
+                yield numbers
+
+
+def _cgroups(root: Path, controller: str) -> Iterator[Path]:
     """
-    Yield the numbers in these cgroup files, for this process's cgroup and each ancestor that sets a limit.
+    Yield the folder of this process's cgroup, and those of its ancestors.
 
     A container sees its own cgroup at the top, whatever path it is told.
 
@@ -39,8 +65,4 @@ def _numbers(root: Path, controller: str, *names: str) -> Iterator[list[int]]:
     for _, controllers, path in (line.split(":", 2) for line in lines):
         if controller in controllers.split(","):
             own = Path(path.lstrip("/"))
-            for folder in (root / "sys/fs/cgroup" / controller / each for each in (own, *own.parents)):
-                with suppress(OSError, ValueError):  # "max" and -1 mean no limit
-                    numbers = [int(word) for name in names for word in (folder / name).read_text().split()]
-                    if min(numbers) > 0:
-                        yield numbers
+            yield from (root / "sys/fs/cgroup" / controller / each for each in (own, *own.parents))

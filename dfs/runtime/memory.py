@@ -6,19 +6,23 @@ That is a quarter of the work of a gateway, or of a chunk server that codes.  Ot
 
 from __future__ import annotations
 
+import gc
 import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from dfs.runtime.capacity import memory_share
 
 MALLOC = {
-    -1: 128 << 20,  # M_TRIM_THRESHOLD: so many free bytes are kept
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
     -8: 1,  # M_ARENA_MAX: all threads share what is free
 }
-M_PERTURB = -6
+M_TRIM_THRESHOLD, M_PERTURB = -1, -6
+KEPT = 128 << 20  # free bytes at most
 LOOK_EVERY = 5.0  # seconds
+COLLECT_AFTER = 0.25  # seconds in which a failed transfer winds up
 IDLE = 0.1  # a process that uses a smaller share of one core is idle
 
 
@@ -31,7 +35,7 @@ def _call(name: str, *arguments: int) -> None:
 
 def keep_freed_memory() -> None:
     """Have glibc use freed memory again.  A server also calls :func:`release_when_idle`."""
-    for parameter, value in MALLOC.items():
+    for parameter, value in (*MALLOC.items(), (M_TRIM_THRESHOLD, memory_share(KEPT, 16))):
         _call("mallopt", parameter, value)
 
 
@@ -61,3 +65,16 @@ def release_when_idle(
         clock.callLater(LOOK_EVERY, look, now)
 
     clock.callLater(LOOK_EVERY, look, cpu_seconds())
+
+
+class Collector:
+    """A failure in Twisted is a cycle that holds its frames, and with them the buffers of a transfer.  The garbage
+    collector counts objects and not bytes, so it would come too late."""
+
+    def __init__(self, clock: IReactorTime) -> None:
+        self._clock = clock
+        self._due: IDelayedCall | None = None
+
+    def soon(self) -> None:
+        if self._due is None or not self._due.active():
+            self._due = self._clock.callLater(COLLECT_AFTER, gc.collect)

@@ -11,6 +11,7 @@ from typing import Any
 from attrs import evolve
 
 from dfs.runtime.budget import CODING_MEMORY, Budget
+from dfs.runtime.capacity import memory_share
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import UNBOUNDED, Neighbours, Runtime
 from dfs.runtime.names import Names
@@ -25,7 +26,7 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 """From the environment only, so that it holds for every program that uses dfs."""
 
 # Of this process:
-_BUDGET = Budget(CODING_MEMORY)
+_BUDGET = Budget(memory_share(CODING_MEMORY, 8))
 _NEIGHBOURS: Neighbours = {}
 _CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 

@@ -33,6 +33,7 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
 
     system      what is asked of the operating system
     mounts      which file system and device a folder is on
+    volumes     which volumes of a container outlive it
     network     this machine's address and ports
     launching   what is needed of whoever runs the servers
 """

@@ -7,12 +7,13 @@ mount. So an empty folder is refused whenever something says that a file system 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from attrs import field, frozen
 
 from dfs.serve.mounts import FileSystem, is_within
 from dfs.serve.record import KnownDisk
+from dfs.serve.volumes import goes_with_container
 
 MISSING = "is missing: mount its disk there, or a new one"
 NO_FOLDER = "is missing, although a disk is mounted above it: if that is a new disk, create the folder with `mkdir`"
@@ -31,6 +32,7 @@ class Surroundings:
     :ivar mount_points: those that /etc/fstab or an earlier start name.
     :ivar named_mounts: the named folders that are mount points now.
     :ivar roots: that earlier starts have served, by mount point.
+    :ivar volumes: those of a container that outlive it and may be meant for files.
     """
 
     used: Mapping[str, FileSystem]
@@ -38,6 +40,7 @@ class Surroundings:
     mount_points: Collection[str] = ()
     named_mounts: Collection[str] = ()
     roots: Mapping[str, str] = field(factory=dict)
+    volumes: Sequence[str] = ()
 
 
 def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False) -> str:
@@ -50,6 +53,8 @@ def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, 
         return NO_FOLDER if found.mount in mounts - {"/"} and not any_folder else MISSING
     if any_folder:
         return ""
+    if around.volumes and goes_with_container(found):
+        return f"would be deleted with the container: name the volume {around.volumes[0]} instead"
     if _is_unmounted(path, found, around):
         return UNMOUNTED
     if _is_unmounted_on_host(found, around):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from dfs.protocol.limits import MAX_SENTENCE
@@ -13,6 +13,8 @@ from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve.admission import MISSING, ON_HOST, UNMOUNTED, UNMOUNTED_ON_HOST
 from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
+from dfs.serve.mounts import is_within
+from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds metadata that the cluster went on without, so it may have changes that the cluster lacks"
 KEPT_TWIN = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
@@ -20,13 +22,14 @@ KEPT_TWIN = "Do not erase it yet: it may hold the only copy of some files, which
 
 def report(
     machine: Machine, too_small: Mapping[str, str] = MappingProxyType({}), kept: Iterable[str] = (),
-    kept_twins: Collection[str] = (),
+    kept_twins: Collection[str] = (), shortage: str = "",
 ) -> ReportDisks:  # fmt: skip
     """What the cluster needs to name these disks, and to tell of the folders that are not used.
 
     :param too_small: see MetadataDisks.
     :param kept: the paths of metadata that is set aside.
     :param kept_twins: the paths of unused twins with changes that the cluster lacks.
+    :param shortage: see ReportDisks.
     """
     present = [
         _label(record.name, seen, machine.name)
@@ -48,8 +51,24 @@ def report(
         for disk, _ in machine.in_use()
         if (seen := disk.contents) and seen.record and seen.folder and (drive := seen.folder.minio_drive)
     ]
+    unused += [UnusedFolder(_text(path), _text(why, MAX_SENTENCE)) for path, why in _passed_over(machine)]
     labels = tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS])
-    return ReportDisks(machine.shown_host, *labels, tuple(unused[:MAX_LABELS]))
+    return ReportDisks(machine.shown_host, *labels, tuple(unused[:MAX_LABELS]), shortage)
+
+
+def transient(machine: Machine) -> list[str]:
+    """The disks in use that are deleted with the container."""
+    seen = [disk.contents for disk, _ in machine.in_use() if disk.contents]
+    return [each.path for each in seen if goes_with_container(each.file_system)]
+
+
+def _passed_over(machine: Machine) -> Iterator[tuple[str, str]]:
+    """Volumes that are not named, while an earlier start has put the files where they do not last."""
+    for path in transient(machine)[:1]:
+        for volume in machine.volumes:
+            if not any(is_within(disk.path, volume) for disk in machine.disks):
+                why = f"the volume {volume} is not served, and the files in {path} will be deleted with the container"
+                yield volume, f"{why}: move them as doc/containers.md shows"
 
 
 def _exposed(path: str, drive: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from attrs import define
@@ -25,6 +25,7 @@ class Start:
 
     :ivar host: the name of the process that runs it.
     :ivar is_stopping: its host has received the order to stop it.
+    :ivar lacked_memory: the kernel has killed its host for that.
     """
 
     number: int
@@ -33,6 +34,7 @@ class Start:
     is_stopping: bool = False
     has_ended: bool = False
     words: str = ""
+    lacked_memory: bool = False
 
 
 class ILauncher(Protocol):
@@ -41,6 +43,9 @@ class ILauncher(Protocol):
 
     def stop(self, start: Start) -> None:
         """Ask the server to stop in order."""
+
+    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
+        """Tell a member where the others are now."""
 
     def kill_host(self, start: Start) -> None:
         """End the server at once, and those that share its process."""

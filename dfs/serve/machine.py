@@ -151,6 +151,7 @@ class Machine:
         self._damaged: dict[str, tuple[str, ...]] = {}  # what was told of each path
         self._retired: set[str] = set()  # the paths whose latest disk was retired
         self._mount_points, self._roots = self._system.mount_points(), self._system.mount_roots()
+        self.volumes = self._system.volumes()
 
     # ---- what is known
 
@@ -618,5 +619,6 @@ class Machine:
             mount_points=self._mount_points,
             named_mounts=[each.path for each in named if each.file_system.mount == each.path],
             roots=self._roots,
+            volumes=self.volumes,
         )
         return objection(seen.path, seen.inode is not None, seen.file_system, around, self.options.any_folder)

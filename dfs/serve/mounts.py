@@ -32,8 +32,17 @@ class FileSystem:
 
 def file_system_of(path: str) -> FileSystem:
     """The file system that holds a real path, or would hold it if it were made. Raises OSError."""
+    return find(_mountinfo(), path)
+
+
+def mount_points() -> set[str]:
+    """Raises OSError."""
+    return {_unescaped(line.split(" ")[4]) for line in _mountinfo().splitlines()}
+
+
+def _mountinfo() -> str:
     with open("/proc/self/mountinfo", "rb") as file:
-        return find(os.fsdecode(file.read()), path)
+        return os.fsdecode(file.read())
 
 
 def find(mountinfo: str, path: str, system: str = "/sys") -> FileSystem:

@@ -6,7 +6,7 @@ import os
 from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterator, Mapping
 
-from attrs import define, frozen
+from attrs import define, field, frozen
 
 from dfs.client.concurrency import pause
 from dfs.runtime.address import Address
@@ -24,6 +24,7 @@ KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
 STOP_ALL = STOP_LIMIT - 10.0  # seconds for all servers; the rest is for unlocking the disks
 POLL = 0.02
 GATEWAY = "gateway"
+SHORTAGE_LASTS = 86400.0  # seconds for which a kill for lack of memory is a problem
 
 
 @frozen
@@ -33,27 +34,37 @@ class GatewayAddresses:
     http: Address
     https: Address | None
     flags: tuple[str, ...] = ()
+    external_url: str = ""
 
     @property
     def arguments(self) -> tuple[str, ...]:
         https = [f"--https={network.endpoint(self.https)}"] if self.https else []
         return f"--listen={network.endpoint(self.http)}", *https, *self.flags
 
-    def url(self, host: str, is_secure: bool = False) -> str:
-        place = self.https if is_secure and self.https else self.http
-        shown = Address(host if place.host in (network.EVERYWHERE, "::") else place.host, place.port)
-        return f"{'https' if place is self.https else 'http'}://{shown}"
+    def urls(self, host: str) -> list[str]:
+        """For people: the external URL, or those of HTTP and HTTPS."""
+        if self.external_url:
+            return [self.external_url]
+        return [
+            f"{scheme}://{Address(host if place.host in (network.EVERYWHERE, '::') else place.host, place.port)}"
+            for scheme, place in (("http", self.http), ("https", self.https))
+            if place
+        ]
 
 
 @frozen
 class Wanted:
-    """A server that should run. It is restarted when ``version`` changes; other changes wait for its next start."""
+    """A server that should run. It is restarted when ``version`` changes; other changes wait for its next start.
+
+    :ivar peers: of a member, the addresses of all members.  It is told of a change at once.
+    """
 
     name: str
     plugin: str
     arguments: tuple[str, ...]
     version: Hashable
     disk: Disk | None = None
+    peers: Mapping[str, str] = field(factory=dict)
 
 
 @define
@@ -89,6 +100,11 @@ class Running:
         self.restarts[self.name] += self.latest is not None
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
         self.latest = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
+
+    def update(self, wanted: Wanted) -> None:
+        if wanted.peers != self.wanted.peers and self.latest is not None and not self.latest.has_ended:
+            self.launcher.move_peers(self.latest, wanted.peers)
+        self.wanted = wanted
 
     def stop(self, now: float) -> None:
         """Ask its host to stop it. A host that does not even confirm that in time is killed."""
@@ -133,17 +149,14 @@ class Servers:
         self._tell, self._told = tell, deque[str](maxlen=16)
         self._supervisor = Supervisor(runtime.reactor.seconds, self._tell_end)
         self._running: dict[str, Running] = {}
-        self._member_starts = self._other_starts = 0
+        self._other_starts = 0
+        self._shortage = "", 0.0  # and until when
         self._members: Mapping[str, str] = {}  # their addresses at the last round
 
     def _tell_end(self, sentence: str) -> None:
         if not (self.is_terse and sentence in self._told):
             self._told.append(sentence)
             self._tell(sentence)
-
-    def restart_members(self) -> None:
-        """A member reads the addresses of the others when it starts."""
-        self._member_starts += 1
 
     def restart_others(self) -> None:
         """Chunk servers and the gateway forget members that were given up, and that may still run elsewhere."""
@@ -152,6 +165,12 @@ class Servers:
     @property
     def _others_version(self) -> int:
         return self._other_starts + self._machine.recoveries_followed
+
+    @property
+    def shortage(self) -> str:
+        """The sentence about the latest server that was killed for lack of memory, or ""."""
+        sentence, until = self._shortage
+        return sentence if self._reactor.seconds() < until else ""
 
     def runs(self, plugin: str) -> bool:
         return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
@@ -173,8 +192,10 @@ class Servers:
             self.ledger.want_none()
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
         for name, running in list(self._running.items()):
+            if (latest := running.latest) and latest.lacked_memory:
+                self._shortage = f"{name} on {self._machine.name} has ended: {latest.words}", now + SHORTAGE_LASTS
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
-                running.wanted = wanted[name]
+                running.update(wanted[name])
                 disk = running.wanted.disk
                 if running.is_removed and running.wanted.plugin == "dfs-chunk" and disk and disk.record:
                     self._machine.retire(disk)
@@ -189,8 +210,6 @@ class Servers:
 
     def _follow_members(self, members: Mapping[str, str]) -> None:
         former, self._members = self._members, members
-        if any(former.get(name, address) != address for name, address in members.items()):
-            self.restart_members()
         if former and set(former.values()).isdisjoint(members.values()):  # nobody is left to tell them of the new ones
             self.restart_others()
 
@@ -244,14 +263,15 @@ class Servers:
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine, own = self._machine, str(Address(self._machine.host, record.member_port))
         # One name for each address: the notes of a disk that was put back may give a port to a former member too.
-        peers = {address: name for name, address in machine.notes.members.items() if name != record.member}
+        names = {address: name for name, address in machine.notes.members.items() if name != record.member}
+        peers = {name: address for address, name in {**names, own: record.member}.items()}
         arguments = (
             *self._common(record.member, os.path.join(disk.path, METADATA), record.member_port),
-            f"--peers={','.join(f'{name}={address}' for address, name in {**peers, own: record.member}.items())}",
+            f"--peers={','.join(f'{name}={address}' for name, address in peers.items())}",
             *(() if machine.notes.is_founding else ("--join",)),
             "--invitations",
         )
-        return Wanted(record.member, "dfs-meta", arguments, (disk.path, own, self._member_starts), disk)
+        return Wanted(record.member, "dfs-meta", arguments, (disk.path, own), disk, peers)
 
     def _gateway(self, row: int) -> Wanted:
         machine = self._machine

@@ -82,7 +82,6 @@ class Steward:
         self._silent_since: dict[str, float] = {}
         self._alive_since: dict[str, float] = {}  # of disks that are absent here
         self._hinted: dict[str, str] = {}
-        self._has_seen_members = False
         self._epoch = 0  # of the leader that this round works with
         self._pair: tuple[int, frozenset[str]] = 0, frozenset()  # an epoch and its only two members, if both are here
         self._led_at = runtime.reactor.seconds()
@@ -201,9 +200,6 @@ class Steward:
             host = self._hinted.get(name) or registered or host_of(former.get(name, address))
             members[name] = str(Address(host, parse_address(address).port))
         members = machine.with_local_addresses(members)
-        if not self._has_seen_members and not members.keys() <= former.keys():  # they may have moved too
-            self._servers.restart_members()
-        self._has_seen_members |= status["leader"] is not None
         machine.note(members=members, is_founding=machine.notes.is_founding and status["leader"] is None)
 
     # ---- with a leader
@@ -233,7 +229,8 @@ class Steward:
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
         kept, twins = witnesses.kept(machine, served), witnesses.kept_twins(machine, served)
-        await client.monitor.report_disks(labels.report(machine, self._metadata.too_small, kept, twins))
+        report = labels.report(machine, self._metadata.too_small, kept, twins, self._servers.shortage)
+        await client.monitor.report_disks(report)
         is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:

@@ -17,7 +17,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
 from dfs.runtime.address import Address
 from dfs.runtime.local_cluster import BESIDE_MINIO
-from dfs.serve import mounts, network
+from dfs.serve import mounts, network, volumes
 from dfs.serve.mounts import FileSystem, Hardware
 
 SERVED = "served.json"
@@ -72,6 +72,9 @@ class ISystem(Protocol):
 
     def mount_roots(self) -> dict[str, str]:
         """The FileSystem's ``root`` that earlier starts have served at each mount point."""
+
+    def volumes(self) -> list[str]:
+        """In a container, the mount points that outlive it and may be meant for files."""
 
     def recall(self, cluster: str) -> str:
         """What :meth:`remember` was told last, or "".  It is kept on none of the disks."""
@@ -136,6 +139,9 @@ class RealSystem:
 
     def mount_roots(self) -> dict[str, str]:
         return mounts.remembered(mounts.ROOTS)
+
+    def volumes(self) -> list[str]:
+        return volumes.for_files()
 
     def recall(self, cluster: str) -> str:
         return mounts.remembered(SERVED).get(cluster, "")

@@ -24,6 +24,7 @@ from dfs.client.logins import Login
 from dfs.protocol.messages.permits import MAX_POLICY_TEXT, is_policy_name
 from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, User, UserTerms
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
+from dfs.runtime.container import INNER_ADDRESSES, has_private_network
 from dfs.runtime.units import format_duration
 
 NO_TERMS = UserTerms()
@@ -204,6 +205,8 @@ def _show_login(login: Login, options: argparse.Namespace) -> None:
         return
     print(login.line(), flush=True)
     print(f"Give this line to {login.user} for `dfs login`. It is a secret, and is not shown again.", file=sys.stderr)
+    if has_private_network():
+        print(f"dfs: {INNER_ADDRESSES}. S3 clients need only the published port.", file=sys.stderr)
     if options.s3_keys:
         print(f"S3 clients use the access key {options.access_key} with the secret that you gave.", file=sys.stderr)
     else:

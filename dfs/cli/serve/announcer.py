@@ -16,6 +16,7 @@ from dfs.client.health import Health
 from dfs.client.logins import Login
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
+from dfs.runtime.container import has_private_network
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import mounts
@@ -65,11 +66,12 @@ class Announcer:
 
     async def announce(self, steward: Steward, view: View) -> bool:
         """See :class:`dfs.serve.service.IAnnouncer`."""
-        if not self._is_provided and await self._first.provide(self._machine.login, self._runtime, self._tell):
-            self._is_provided = True
-            self._ready_file.write(b"ready\n")
+        if not self._is_provided:
+            self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._tell)
         if not self._gateway_reports(steward) or not self._is_provided:
             return False
+        if self._ready_at == float("inf"):  # not sooner, or `dfs console` would find no gateway
+            self._ready_file.write(b"ready\n")
         health = await self._counted_health(steward)
         if health is None:
             return False
@@ -110,12 +112,13 @@ class Announcer:
     def _print(self, view: View, health: Health) -> None:
         machine, doors = self._machine, self._servers.doors
         scheme = Scheme.copies(self._replication) if self._replication else view.scheme
-        urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
+        urls = doors.urls(machine.host)
         if self._is_json:
             disks = {record.name: disk.path for disk, record in machine.in_use() if record.has_chunks}
             survives = welcome.safety(health, scheme)
             print_json(welcome.document(urls, disks, health, view.scheme) | {"survives": survives})
         else:
             cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
-            print("\n".join(welcome.lines(urls, cluster, health, scheme)))
+            is_inner = not doors.external_url and has_private_network()
+            print("\n".join(welcome.lines(urls, cluster, health, scheme, is_inner)))
         sys.stdout.flush()

@@ -15,6 +15,7 @@ from ipaddress import ip_address
 
 from attrs import evolve
 
+from dfs.cli import minio_command
 from dfs.cli import minio_environment as minio
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
@@ -25,21 +26,33 @@ from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
+from dfs.cli.serve.memory_limit import gateway_memory
 from dfs.cli.sigterm import expect_sigterm
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
 from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains
+from dfs.runtime.capacity import usable_memory
+from dfs.runtime.container import platform
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import KEY_FILE
-from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, STORE, TRASH
+from dfs.runtime.options import (
+    DEAD_AFTER,
+    DISK_KEY_FILE,
+    GATEWAY_MEMORY,
+    LOG_FORMAT,
+    PROTECT,
+    REPLICATION,
+    STORE,
+    TRASH,
+)
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
-from dfs.serve import network, recover_request
+from dfs.serve import labels, network, recover_request
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
 from dfs.serve.peers import MIN_SECRET, Peers
@@ -133,6 +146,8 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "metadata": _folder,
     "gateway": _door,
     "https": lambda text: text if text == "off" else _door(text),
+    "console": _door,
+    "external_url": str,
 }
 """Flags that may be given as DFS_ADDRESS and so on."""
 
@@ -144,9 +159,15 @@ def _flags(parser: Parser) -> None:
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
     add("--gateway", metavar="[IP:]PORT", type=_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
     add("--https", metavar="[IP:]PORT", type=VARIABLES["https"], help="by HTTPS, or off (DFS_HTTPS; default: 9443)")
+    add(
+        "--console",
+        metavar="[IP:]PORT",
+        type=_door,
+        help="a second port for HTTP, as in MinIO (DFS_CONSOLE)",
+    )
     add("--cert", metavar="FILE", help="your own certificate for HTTPS; it is read again when it changes")
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
-    add("--external-url", metavar="URL", help="the address that S3 clients use, if that is a name or a proxy")
+    add("--external-url", metavar="URL", help="the address that people and S3 clients use (DFS_EXTERNAL_URL)")
     add("--domain", type=_domains, action="append", help="serve buckets as BUCKET.DOMAIN too; repeatable (DFS_DOMAIN)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
@@ -186,8 +207,10 @@ def _flags(parser: Parser) -> None:
 def _read_variables(options: argparse.Namespace) -> list[str]:
     """Fill in the flags that were not given.  Returns the names of the variables that were used."""
     used = []
-    for name, variable in [*((name, f"DFS_{name.upper()}") for name in VARIABLES), ("domain", minio.DOMAIN)]:
+    flags = {f"DFS_{name.upper()}": name for name in VARIABLES} | minio.FLAGS | (minio.DOORS if platform() else {})
+    for variable, name in flags.items():
         if getattr(options, name) is None and (text := os.environ.get(variable)):
+            text = minio_command.door(text) if variable in minio.DOORS else text
             try:
                 setattr(options, name, VARIABLES[name](text))
             except argparse.ArgumentTypeError as error:
@@ -246,15 +269,16 @@ def _before(options: argparse.Namespace) -> None:
             raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     if not options.install:
-        os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})
+        processes = int(options.processes or DEFAULT_PROCESSES)
+        gateways = int(options.gateway_processes or default_gateways(processes))
+        fitting = gateway_memory(usable_memory(), processes + gateways - 1, len(options.names))
+        os.environ.update({TRASH.name: TRASH_DEFAULT, GATEWAY_MEMORY.name: str(fitting), **given_settings(settings)})
         if options.read_only:
             read_only.prepare(options)
         options.key_file, options.ready_file = KeyFile(), InheritedFile()
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
         log = Log(options.verbose, settings[LOG_FORMAT] == "json", options.read_only)
-        processes = int(options.processes or DEFAULT_PROCESSES)
-        gateways = int(options.gateway_processes or default_gateways(processes))
         options.ledger = Ledger.create(gateways, memory_file("ledger")) if gateways > 1 else Ledger()
         options.launcher = Launcher(processes, len(options.names), log)
 
@@ -290,7 +314,12 @@ def doors_of(
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
     flags = {name.replace("_", "-"): getattr(options, name) for name in ("cert", "cert_key", "external_url", "domain")}
-    return GatewayAddresses(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
+    if options.console and (console := place(options.console, http.host)) != http:
+        if reason := "HTTPS is served there" if https and https.port == console.port else why_not_free(console):
+            raise CommandFailed(f"the console cannot be served at {console}: {reason}", "choose another --console PORT")
+        flags["console"] = network.endpoint(console)
+    words = tuple(f"--{flag}={value}" for flag, value in flags.items() if value)
+    return GatewayAddresses(http, https, words, (options.external_url or "").rstrip("/"))
 
 
 def _other_members(machine: Machine) -> list[str]:
@@ -372,6 +401,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     elif not is_there:
         machine.found()
     await machine.saved()
+    for path in () if machine.volumes else labels.transient(machine):
+        tell(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
     servers.mirrors, servers.ledger = dict(options.mirror), options.ledger
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)

@@ -7,10 +7,10 @@ Until then it keeps the lock of its folder, and counts as running. The host's ow
 A thread that spins cannot be ended. If a server says that one of its threads ``hangs``, its host stops the others in
 order and then exits. If such a thread holds the interpreter, the kernel ends the host after :data:`FROZEN_AFTER`.
 
-Orders and reports are JSON datagrams. An order starts or stops the server with a number. A report says that the
-server ``is_stopping``, or gives the ``words`` with which it has ended and whether it ``has_failed``. A host that
-``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the end of each that is left.
-A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
+Orders and reports are JSON datagrams. An order starts or stops the server with a number, or tells a member where its
+``peers`` are. A report says that the server ``is_stopping``, or gives the ``words`` with which it has ended and whether
+it ``has_failed``. A host that ``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the
+end of each that is left. A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
 """
 
 from __future__ import annotations
@@ -127,6 +127,7 @@ class HostedServer:
         self._order, self._on_stopped, self._on_hang = order, on_stopped, on_hang
         self._files: OpenFiles = set()
         self._service: Any = None
+        self._peers: dict[str, str] = {}
 
     async def start(self) -> None:
         """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
@@ -140,12 +141,19 @@ class HostedServer:
             service = plugin.build(options, runtime, self.fail, self._files)
             service.privilegedStartService()
             self._service = service
+            self.move_peers(self._peers)
             service.startService()
         except SystemExit as refusal:
             self.fail(str(refusal.code).removeprefix(f"{self._order['plugin']}: "))
         except Exception as error:  # noqa: BLE001 - the neighbours go on
             _log.failure("the start failed")
             self.fail(f"{type(error).__name__}: {error}")
+
+    def move_peers(self, addresses: dict[str, str]) -> None:
+        """A member that has not started yet gets them when it does."""
+        self._peers = addresses
+        if addresses and self._service:
+            self._service.move_peers(addresses)
 
     @property
     def listening(self) -> list[int]:
@@ -238,7 +246,9 @@ class Host:
         if "start" in order:
             guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
             guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(self._start(guest)))
-        elif (number := order["stop"]) in self._guests:
+        elif member := self._guests.get(order.get("member")):
+            member.reactor.callFromThread(member.move_peers, order["peers"])
+        elif (number := order.get("stop")) in self._guests:
             self._report(server=number, is_stopping=True)
             self._guests[number].reactor.callFromThread(self._guests[number].stop, "it was asked to stop")
 

@@ -20,6 +20,7 @@ from dfs.client.admin.invitations import (
 from dfs.client.api import Client
 from dfs.client.logins import Login
 from dfs.runtime.address import parse_address
+from dfs.runtime.container import INNER_ADDRESSES, has_private_network
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
@@ -45,6 +46,8 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
         print(
             "dfs: other machines cannot reach this cluster: start `dfs serve` with another --address", file=sys.stderr
         )
+    elif has_private_network():
+        print(f"dfs: {INNER_ADDRESSES}", file=sys.stderr)
     return 0
 
 

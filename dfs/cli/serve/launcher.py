@@ -22,7 +22,7 @@ import socket
 import sys
 import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
 from typing import Any, NoReturn
@@ -31,7 +31,8 @@ from attrs import define, field
 
 from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
 from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
-from dfs.runtime.capacity import usable_cores, usable_memory
+from dfs.runtime.capacity import memory_kills, usable_cores, usable_memory
+from dfs.runtime.units import format_size
 from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
 
@@ -41,6 +42,7 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
 MOST_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
 MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
+OUT_OF_MEMORY = "the kernel killed it for lack of memory"
 
 
 class LauncherGone(Exception):
@@ -161,6 +163,9 @@ class Launcher:
     def stop(self, start: Start) -> None:
         self._order(self._links[start.host], stop=start.number)
 
+    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
+        self._order(self._links[start.host], member=start.number, peers=addresses)
+
     def kill_host(self, start: Start) -> None:
         """For a host that takes no orders any more. All its servers end."""
         self._ask({"kill": self._links[start.host].number})
@@ -219,6 +224,7 @@ class Launcher:
                     link.ports.pop(number).free()
                 start = link.starts.pop(number)
                 start.has_ended, start.words = True, start.words or report["words"]
+                start.lacked_memory = start.words.startswith(OUT_OF_MEMORY)
                 if report["has_failed"]:
                     self._failed.add(start.name)
 
@@ -283,10 +289,25 @@ class _Supervisor:
             os._exit(self.code)
         _fail(f"the servers did not stop within {STOP_LIMIT:.0f} s, so they are killed; check the disks")
 
-    def has_ended(self, code: int) -> NoReturn:
+    def has_ended(self, code: int, words: str) -> NoReturn:
         if code >= 0:
             os._exit(code)
-        _fail(f"the supervisor of the servers was killed by {signal.strsignal(-code)!r}; start `dfs serve` again")
+        _fail(f"the supervisor of the servers has ended: {words}; start `dfs serve` again")
+
+
+class _Kills:
+    """Tells the kernel's kills for lack of memory from other ends, by its count of them."""
+
+    LOOK_EVERY = 60.0  # seconds; the count may be that of other programs too
+
+    def __init__(self) -> None:
+        self._explained = memory_kills()
+
+    def words(self, code: int) -> str:
+        if code == -signal.SIGKILL and memory_kills() > self._explained:
+            self._explained += 1
+            return f"{OUT_OF_MEMORY}, of which dfs may use {format_size(usable_memory())}"
+        return f"it was killed by {signal.strsignal(-code)!r}" if code < 0 else f"it ended with exit code {code}"
 
 
 def _fail(sentence: str) -> NoReturn:
@@ -304,19 +325,21 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
     signal.set_wakeup_fd(wake)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
-    me, watched = os.getpid(), [orders.fileno(), woken]
+    me, watched, kills = os.getpid(), [orders.fileno(), woken], _Kills()
     os.write(wake, b"\0")  # the supervisor may have ended before there was a handler
     while True:
-        ready = select.select(watched, [], [], supervisor.time_left())[0]
+        ready = select.select(watched, [], [], supervisor.time_left() or _Kills.LOOK_EVERY)[0]
+        if not ready:
+            kills = _Kills()
         if woken in ready:
             os.read(woken, 4096)
         while (ended := os.waitpid(-1, os.WNOHANG))[0]:
             code = os.waitstatus_to_exitcode(ended[1])
+            words = kills.words(code)
             if ended[0] == supervisor.pid:
-                supervisor.has_ended(code)
+                supervisor.has_ended(code, words)
             if ended[0] not in links:  # as process 1 of a container it inherits orphans
                 continue
-            words = f"it was killed by {signal.strsignal(-code)!r}" if code < 0 else f"it ended with exit code {code}"
             # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
             _report_end(links.pop(ended[0]).socket, words, has_failed=code != -signal.SIGKILL)
         if orders.fileno() not in ready:

@@ -66,7 +66,7 @@ async def serve(
         await cluster.start_member(RealDisk(), folder, options.key_file)
         host, login = given.address or network.own_address(), os.path.join(folder, logins.ADMIN_FILE)
         logins.write(cluster.login, login)
-        urls = [doors.url(host), *([doors.url(host, is_secure=True)] if doors.https else [])]
+        urls = doors.urls(host)
         await cluster.serve(doors, host, partial(_announce, urls, login, cluster.source, options.json))
     finally:
         with suppress(LauncherGone):

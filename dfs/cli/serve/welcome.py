@@ -37,15 +37,23 @@ def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, sche
     return {"urls": list(urls), "disks": dict(disks), "scheme": str(scheme), "room": room, "survives": survives}
 
 
-def lines(urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: Scheme) -> list[str]:
-    """:param cluster: the flags that name this cluster to the `dfs` command, if any have to."""
+def lines(
+    urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: Scheme, is_inner: bool = False
+) -> list[str]:
+    """:param cluster: the flags that name this cluster to the `dfs` command, if any have to.
+    :param is_inner: the URLs lead here only from inside a container.
+    """
+    where, console = "  and  ".join(urls), f"{urls[0]}/_console/"
+    if is_inner:
+        ports = [f"{url.partition(':')[0].upper()} on port {url.rpartition(':')[2]}" for url in urls]
+        where, console = f"{' and '.join(ports)} of this container", "the same, in a browser"
     dfs = shlex.join(["dfs", *cluster])
     # What is in the way of a conversion is that of its latest try, which may have come before all disks were there.
     problems = [problem for problem in health.problems if problem.kind is not ProblemKind.CONVERSION]
     return [
-        f"S3       {'  and  '.join(urls)}",
+        f"S3       {where}",
         f'keys     eval "$({dfs} login --s3)"',
-        f"console  {urls[0]}/_console/  (`{dfs} console` signs you in)",
+        f"console  {console}  (`{dfs} console` signs you in)",
         f"room     {_room(health, scheme, dfs)}",
         printable(safety(health, scheme)),
         *(line for problem in problems for line in problem_lines(problem, cluster)),

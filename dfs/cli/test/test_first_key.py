@@ -58,6 +58,12 @@ class MinioTests(SynchronousTestCase):
         self.assertTrue(note.endswith(f"not used: {minio.BUCKETS}, {minio.PASSWORD}, {minio.USER}"))
         self.assertFalse(from_environment(self.ROOT))
 
+    def test_older_names(self):
+        """MinIO still obeys them, where the newer ones are not set."""
+        older = {minio.OLDER_USER: "older", minio.OLDER_PASSWORD: "older secret"}
+        self.assertEqual(from_environment(older, True).keys, ("older", "older secret"))
+        self.assertEqual(from_environment(older | self.ROOT, True).keys, ("root", "root secret"))
+
     def test_files(self):
         """A Docker secret wins over the plain variable, and a missing one yields to it."""
         (folder := Path(self.mktemp())).mkdir()

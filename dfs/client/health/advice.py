@@ -26,6 +26,7 @@ from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
+from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA, is_metadata_disk
 from dfs.runtime.units import format_size
 
@@ -52,6 +53,11 @@ SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "
 BACK_UP = Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),))
 END_READ_ONLY = Advice("To change files, use the cluster itself: `dfs serve` without --read-only.")
 NAME_MORE_DISKS = Advice("See which files are affected, and name more of the disks.", commands=(("dfs", "fsck"),))
+ADD_DISK = {
+    "": "Start `dfs serve` again, with the folder of the new disk as well.",
+    CONTAINER: "Add it to `volumes` and to `command` of the container, and type `docker compose up -d`.",
+    POD: "Raise `replicas` with `helm upgrade --reuse-values`.",
+}
 CHECK_DISK = Advice("Check the disk, or replace it.")
 CURES = {
     ProblemKind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
@@ -63,6 +69,9 @@ CURES = {
     ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
     ProblemKind.EXPOSED_FOLDER: Advice(
         "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
+    ),
+    ProblemKind.MEMORY: Advice(
+        "Give dfs more memory, or lower DFS_GATEWAY_MEMORY.", "The server was started again. This is shown for a day."
     ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep its applications stopped. If `dfs import --move` is not running, type it again.",
@@ -89,7 +98,7 @@ def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
 
 
 def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:
-    how = "Start `dfs serve` again, with the folder of the new disk as well."
+    how = ADD_DISK.get(layout.platform(), ADD_DISK[""])
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH)
 
 
@@ -148,18 +157,28 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
         text = "Look at `dmesg`. Replace the disk only when no file would be lost with it."
         reason = "It can still be read, and what it holds is copied to other disks that have room."
         return Advice(text, joined(which, cause, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
+    if layout.platform(disk.host) == POD:
+        text = f"If the volume is lost, delete its claim and the pod {layout.machine_name(disk.host)}."
+        return Advice(text, joined("The pod returns with an empty volume, which heals.", keep, complaint, cause))
     if layout.starter is Starter.SERVE:
-        there = f"at {disk.path}" if disk.path else "in its place"
+        there, how = _mount_again(disk, layout)
         mount = f"its cable and mount it again, or mount an empty disk {there}."
-        how = "Neither needs a restart."
         if complaint and complaint != sentence_of(nothing_mounted(disk.path)):
             return Advice(complaint, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
         owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
+        owner = "" if layout.platform(disk.host) else owner  # the image gives an empty volume to its user
         return Advice(f"Check {mount}", joined(how, owner, keep, which, complaint, cause))
     if disk.condition is DiskState.SOUND:
         return _start_again([disk], COUNTS_AGAIN)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", reason)
+
+
+def _mount_again(disk: Disk, layout: Layout) -> tuple[str, str]:
+    """Where a disk is to be mounted, and what follows.  A container never sees a later mount of its host."""
+    if layout.platform(disk.host):
+        return f"at the host's folder for {disk.path or 'it'}", "Then type `docker compose restart`."
+    return f"at {disk.path}" if disk.path else "in its place", "Neither needs a restart."
 
 
 def take_out(disk: Disk, layout: Layout) -> list[Advice]:
@@ -168,8 +187,12 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
         return []
     if layout.starter is not Starter.SERVE:
         return [Advice(f"If that counts no lost file, stop {disk.name}, repair or replace its disk, and start it.")]
+    if layout.platform(disk.host) == POD:
+        return [Advice(f"If that counts no lost file, delete its claim and the pod {layout.machine_name(disk.host)}.")]
     how = f" with `{shlex.join(['umount', '-l', disk.path])}`" if disk.path else ""
     then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
+    if layout.platform(disk.host):
+        how, then = " on the host", "Stop the container first. Repair or replace the disk, and start the container."
     return [Advice(f"If that counts no lost file, unmount the disk{how}.", then)]
 
 
@@ -184,12 +207,17 @@ def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> 
     """
     if can_read is False:
         how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
+        how = ADD_DISK[CONTAINER] if layout.platform() == CONTAINER else how
         return Advice("Keep the old disk, and bring it back.", joined("Files that need it cannot heal.", how))
     todo = place_pieces(layout) if is_stuck else WAIT
     return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
 
 def start_machine(host: str, layout: Layout) -> Advice:
+    if layout.platform(host) == POD:
+        lost = "If its volume or its node is lost, delete its claims and the pod."
+        see = ("kubectl", "describe", "pod", layout.machine_name(host))
+        return Advice(f"See why the pod {layout.machine_name(host)} does not run.", joined(COUNTS_AGAIN, lost), (see,))
     runs = "`dfs serve` runs" if layout.starter is Starter.SERVE else "its servers run"
     return Advice(f"Check that {layout.machine_name(host)} can be reached, and that {runs} there.", COUNTS_AGAIN)
 
@@ -373,7 +401,7 @@ def announce_maintenance(disks: Sequence[Disk]) -> Advice:
 def regain_quorum(layout: Layout) -> Advice:
     """A lower scheme would let uploads in too, but it would take the stored files' redundancy with it."""
     how = "For a new mount point, start `dfs serve` again with that folder as well."
-    reason = how if layout.starter is Starter.SERVE else ""
+    reason = ADD_DISK[layout.platform()] if layout.platform() else how if layout.starter is Starter.SERVE else ""
     return Advice(f"Bring a {layout.noun} back, or add one.", reason, link=GROWTH)
 
 

@@ -137,12 +137,20 @@ class Layout:
     """The servers of a cluster, by disk and machine.
 
     :ivar gateway_hosts: the machines whose gateway the leader hears, without the brackets of IPv6.
+    :ivar platforms: the host of each gateway, with :func:`dfs.runtime.container.platform` there.
     """
 
     disks: tuple[Disk, ...] = ()
     members: tuple[Member, ...] = ()
     starter: Starter = Starter.OPERATOR
     gateway_hosts: frozenset[str] = frozenset()
+    platforms: frozenset[tuple[str, str]] = frozenset()
+
+    def platform(self, host: str = "") -> str:
+        """That of this machine if it is known, or else the one that all machines share."""
+        own = {name for at, name in self.platforms if at == host.strip("[]")}
+        found = own or {name for _, name in self.platforms}
+        return found.pop() if len(found) == 1 and self.starter is Starter.SERVE else ""
 
     @cached_property
     def machines(self) -> dict[str, list[Disk]]:
@@ -306,7 +314,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
             Member(each.name, address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)
         )
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
-    return Layout(disks, tuple(members), starter, gateway_hosts)
+    platforms = frozenset((host_of(each.name).strip("[]"), each.platform) for each in best.gateways)
+    return Layout(disks, tuple(members), starter, gateway_hosts, platforms)
 
 
 def _new_hosts(disks: Sequence[Disk]) -> dict[str, str]:

@@ -25,6 +25,7 @@ from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
 from dfs.runtime.address import Address
+from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
 
 INTERVAL = 1.0
@@ -56,7 +57,7 @@ class Reporter:
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{places[-1]}"
         if config.advertise and config.listen:
             host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(addresses[0].host, addresses[0].host)
-            self._local_url = f"http://{Address(host, addresses[0].port)}"
+            self._local_url = config.external_url or f"http://{Address(host, addresses[0].port)}"
         running = self._loop.start(INTERVAL, now=False)
         _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
 
@@ -92,8 +93,9 @@ class Reporter:
                 in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            outages = self._outages()
-            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url, outages))
+            await monitor.report(
+                ReportGateway(self.name, self._url, metrics, stopping, self._local_url, self._outages(), platform())
+            )
             if not stopping:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 

@@ -1,8 +1,10 @@
 """All connections of a gateway stay within one bound of memory, and none keeps the others from working."""
 
+import gc
 import tracemalloc
 from random import Random
 
+from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.gateway.http import LOOK, STALLED
 from dfs.gateway.memory import ALLOWANCE, PATIENCE
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase
@@ -41,6 +43,42 @@ class MemoryTests(GatewayCase):
             socket.protocol.cut()
         self.advance(1)
         self.assertEqual(self.memory.free, self.memory.size)
+
+    def test_sent_bytes_are_freed(self):
+        """At once, and not by the garbage collector, which comes seldom."""
+        self.s3.put_object(**BOX, Key="large", Body=LARGE)
+        gc.collect()
+        gc.disable()
+        self.addCleanup(gc.enable)
+        self.assertTrue(self.get("large", Range="bytes=77-") == LARGE[77:])
+        self.assertEqual(sum(isinstance(each, MemoryDestination | PieceDestination) for each in gc.get_objects()), 0)
+
+    def test_failed_transfers_are_collected(self):
+        """Their buffers lie in the cycles of their failures."""
+        collections = []
+        self.gateway.services.http.collect = lambda: collections.append(True)
+        self.s3.put_object(**BOX, Key="large", Body=LARGE)
+        self.assertEqual((self.get("large") == LARGE, collections), (True, []))
+        for socket in self.upload("cut"), self.begin("GET", "/box/large", b"", self.signed("GET", "/box/large"), 1000):
+            self.advance(1)
+            socket.protocol.cut()
+            self.advance(1)
+        self.assertEqual(collections, [True, True])
+
+    def test_moving_queue(self):
+        """An upload waits for as long as those before it get their turns."""
+        moving = [self.upload(number) for number in range(3)]
+        self.advance(1)
+        moving += [self.upload(number) for number in range(3, 6)]
+        self.advance(1)
+        while len(moving) > 3:
+            for _ in range(int(PATIENCE) // 10):
+                for socket in filter(lambda each: each.value(), moving):
+                    socket.protocol.dataReceived(b"x")
+                self.advance(5)
+            moving.pop(next(at for at, each in enumerate(moving) if each.value())).protocol.cut()
+            self.advance(1)
+        self.assertEqual([each.value()[:12] for each in moving], [b"HTTP/1.1 100"] * 3)
 
     def test_uploads_take_turns(self):
         """Beyond the pool an upload is not asked for its body.  A silent one gives way to it; small ones never wait."""

@@ -1,5 +1,6 @@
 """Alarms about chunk servers: chunks with a single copy and no place for another, a drain that finds no place, servers
-that do not reach one another, new folders, and folders that `dfs serve` cannot use.  Also that about a move."""
+that do not reach one another, new folders, and folders that `dfs serve` cannot use.  Also those about a move, and
+about memory."""
 
 from __future__ import annotations
 
@@ -7,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 
 from dfs.metaserver.leader.leader import Leader
-from dfs.protocol.messages import ProblemKind
+from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
 
 REPORT_LASTS = 30.0  # seconds for which a report of `dfs serve` counts
@@ -67,10 +68,18 @@ def _folders(leader: Leader) -> dict[str, str]:
     return found
 
 
-def _unused(leader: Leader, is_set_aside: bool = False, is_exposed: bool = False) -> dict[str, str]:
+def _reports(leader: Leader) -> list[ReportDisks]:
     since = leader.services.seconds() - REPORT_LASTS
-    leader.unused_folders = {host: report for host, report in leader.unused_folders.items() if report[0] > since}
-    reported = ((host, each) for host, (_, folders) in leader.unused_folders.items() for each in folders)
+    leader.machine_reports = {host: heard for host, heard in leader.machine_reports.items() if heard[0] > since}
+    return [report for _, report in leader.machine_reports.values()]
+
+
+def _shortages(leader: Leader) -> dict[str, str]:
+    return {report.host: report.shortage for report in _reports(leader) if report.shortage}
+
+
+def _unused(leader: Leader, is_set_aside: bool = False, is_exposed: bool = False) -> dict[str, str]:
+    reported = ((report.host, each) for report in _reports(leader) for each in report.unused)
     wanted = (pair for pair in reported if (pair[1].is_set_aside, pair[1].is_exposed) == (is_set_aside, is_exposed))
     return {f"{host}:{each.path}": each.sentence for host, each in wanted}
 
@@ -83,5 +92,6 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.UNUSED_FOLDER: _unused,
     ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
     ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
+    ProblemKind.MEMORY: _shortages,
 }
 """Each gives the sentences of its kind of alarm, by subject."""

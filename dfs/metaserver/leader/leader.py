@@ -50,7 +50,7 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportWitness, UnusedFolder
+from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import with_witness
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
@@ -84,7 +84,7 @@ class Leader:
     :ivar copies, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to remove.
     :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
-    :ivar unused_folders: by host, when its `dfs serve` last reported, and the folders that it cannot use.
+    :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar most_files: with and without a name, while the tables have no room to grow.
     :ivar periodic: its periodic jobs by name.
@@ -118,7 +118,7 @@ class Leader:
         self.removals = Removals()
         self.census = CensusTaker(services, self.now_ms, lambda: not self.disk_space.is_read_only)
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
-        self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
+        self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
         self.returning = ReturningSpace()
         self.most_files: int | None = None
         self.copies.on_surplus = self.trims.offer

@@ -87,7 +87,7 @@ class MetricsRequests:
         self._gateways = {name: each for name, each in self._gateways.items() if not self._is_gone(name, now - each[0])}
         self._beside_disks &= self._gateways.keys()
         found = tuple(
-            GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url)
+            GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url, report.platform)
             for name, (heard, report) in sorted(self._gateways.items())
         )
         alarms = {

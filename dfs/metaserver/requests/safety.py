@@ -44,9 +44,9 @@ class SafetyRequests:
         leader, roster = self._leading(), self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
-        _, former = leader.unused_folders.get(report.host, (0.0, ()))
+        _, former = leader.machine_reports.get(report.host, (0.0, None))
         if own:
-            leader.unused_folders[report.host] = self._services.seconds(), report.unused
+            leader.machine_reports[report.host] = self._services.seconds(), report
         _give_up_missing(leader, report)
         known = await self._database.look(queries.labels)
         new = [label for label in report.present if label != known.get(label.name)]
@@ -54,7 +54,7 @@ class SafetyRequests:
         command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])
         if command.labels:
             await self._database.propose(command, m.Done)
-        if report.unused != former:  # a start asks for the health next, which must show these folders
+        if report.unused != (former.unused if former else ()):  # a start asks for the health next, which shows them
             await leader.run("warnings")
         return m.Done()
 

@@ -62,8 +62,9 @@ class ReportGateway:
     """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory.
 
     :ivar stopping: the gateway is being stopped, so its silence is no alarm.
-    :ivar local_url: where clients on its own machine reach it by HTTP.
+    :ivar local_url: where clients on its own machine reach it: by HTTP, or at its external URL.
     :ivar outages: of the OpenID Connect providers that it cannot use.
+    :ivar platform: "container" or "pod" if it runs in one.
     """
 
     name: NodeName
@@ -72,6 +73,7 @@ class ReportGateway:
     stopping: Annotated[bool, Since(5)] = False
     local_url: Annotated[str, Text(1024), Since(5)] = ""
     outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(6)] = ()
+    platform: Annotated[str, Text(16), Since(7)] = ""
 
 
 @record
@@ -82,6 +84,7 @@ class GatewayInfo:
     url: Annotated[str, Text(1024)]
     is_silent: bool
     local_url: Annotated[str, Text(1024)] = ""
+    platform: Annotated[str, Text(16), Since(7)] = ""
 
 
 @record

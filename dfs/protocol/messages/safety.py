@@ -51,6 +51,7 @@ class ProblemKind(enum.StrEnum):
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
+    MEMORY = "memory"  # the host
     HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
     DRAIN = "drain"  # the chunk server
@@ -114,12 +115,14 @@ def nothing_mounted(path: str) -> str:
 @record
 class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
-    its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet."""
+    its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet.
+    ``shortage`` says that the kernel has lately killed a server there for lack of memory."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     absent: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
+    shortage: Annotated[Sentence, Since(7)] = ""
 
 
 @record

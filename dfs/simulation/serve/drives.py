@@ -99,6 +99,9 @@ class SimulatedSystem:
     def mount_roots(self) -> dict[str, str]:
         return {}
 
+    def volumes(self) -> list[str]:
+        return []
+
     def recall(self, cluster: str) -> str:
         return self.memory.get(cluster, "")
 

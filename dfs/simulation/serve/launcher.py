@@ -83,6 +83,10 @@ class SimulatedLauncher:
         else:
             start.has_ended = True
 
+    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
+        if isinstance(member := self.running[start.number][1].program, MetaServer):
+            member.move_peers(addresses)
+
     def kill_host(self, start: Start) -> None:
         self.running[start.number][1].kill()
 

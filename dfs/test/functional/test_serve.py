@@ -4,9 +4,7 @@ bench/lab/test_serve.py tells the whole story on real file systems and networks.
 """
 
 import contextlib
-import json
 import os
-import random
 import re
 import shutil
 import signal
@@ -18,7 +16,6 @@ from pathlib import Path
 
 from cryptography import x509
 
-from dfs.cli.cluster.config import free_ports
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase, Served, Traffic, is_ready, is_running
@@ -388,26 +385,6 @@ class MoreTests(TrafficCase):
             self.until(has_come, what)
             self.assertEqual(served.stop(), 0, f"{what}: {served.errors}")
             self.assertNotIn("Traceback", served.errors, what)
-
-    def test_container(self):
-        """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""
-        words = json.loads((ROOT / "Dockerfile").read_text().partition("\nCMD ")[2])
-        command = [ROOT / "tools" / "container-entry.sh", *words]
-        path = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
-        door = f"127.0.0.1:{free_ports(1, random.Random())[0]}"
-        self.environment |= {"PATH": path, "DFS_ADDRESS": self.address(1), "DFS_GATEWAY": door, "DFS_HTTPS": "off"}
-        for name in ("data", "dfs-cluster"):
-            (self.dir,) = self.disks(name)
-            if name == "dfs-cluster":
-                self.up(1, 3)
-                self.dfs("cluster", "down")
-            process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=subprocess.PIPE)
-            self.addCleanup(end, process)
-            self.assertIn(b"S3 " if name == "data" else b"3 chunk servers run", process.stdout.readline())
-            self.assertEqual(self.document("login", "--s3", data=b"")["endpoint"], f"http://{door}")
-            self.dfs("put", "-", "a", data=b"text")
-            process.terminate()
-            self.assertEqual(process.wait(60), 0)
 
     def test_only_invitations_join(self):
         """No ordinary login gets the cluster's key, and no login at all from servers that `dfs serve` did not start."""

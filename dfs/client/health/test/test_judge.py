@@ -566,6 +566,14 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
+    def test_words_in_a_container(self):
+        """The advice for a dead disk names the step that works there."""
+        for platform, step in ("container", "folder for /mnt/1.*compose restart"), ("pod", "claim and the pod nasa"):
+            given = served("dead", silent=[0], files=[SHARDS])
+            given = evolve(given, layout=evolve(given.layout, platforms=frozenset({("a", platform)})))
+            self.assertRegex(sentence := judge(given).problems[0].sentence, step)
+            self.assertNotIn("Neither needs a restart", sentence)
+
     def test_second_disk_is_refused(self):
         """The owner who has given a second disk is told how to mend it, and not to add one."""
         refused = (Alarm("unused-folder", "a:/mnt/2", "/mnt/2 cannot be written: run `sudo chown anna /mnt/2`"),)

@@ -9,12 +9,14 @@ from attrs import asdict
 
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
 from dfs.client.health import Room
+from dfs.client.health.advice import ADD_DISK
 from dfs.client.health.layout import Layout, Starter
 from dfs.client.health.room import LEAST_HOURS, RATE_HOURS, used_space
-from dfs.client.health.words import DAY, HOUR, MINUTE, rounded
+from dfs.client.health.words import DAY, HOUR, MINUTE, rounded, sentence_of
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import SpaceSample
+from dfs.runtime.container import INNER_ADDRESSES, POD, has_private_network
 from dfs.runtime.units import format_size
 
 HORIZON = 5 * 365 * DAY
@@ -96,6 +98,13 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
         text = f"On {name}, start one more chunk server, with the key file of the others:"
         return [_step(text, *_chunk_server(layout, host, folder))]
     disks = [*dict.fromkeys(filter(None, paths)), folder]
+    if layout.platform(host) == POD:
+        raise HttpError(400, f"Kubernetes cannot give a pod one more volume. {ADD_DISK[POD]}")
+    if layout.platform(host):
+        return [
+            _step(f"In the compose file, mount the disk at {folder}, and name all disks:", "dfs", "serve", *disks),
+            _step("Then start the container anew:", "docker", "compose", "up", "-d"),
+        ]
     return [
         _step(f"On {name}, stop `dfs serve`. Start it with the same flags and all disks:", "dfs", "serve", *disks),
         _step("If it runs as a service, type this instead:", "sudo", "dfs", "serve", "--install", *disks),
@@ -125,4 +134,5 @@ async def add_machine(call: Call) -> Document:
         _step("The line works once, and gives access to all files. This takes it back:", *revoke),
     ]
     unreachable = "Other machines cannot reach this cluster. Start `dfs serve` with another `--address` first."
-    return {"steps": steps, "warning": unreachable if is_loopback_only(login) else ""}
+    inner = sentence_of(INNER_ADDRESSES) if has_private_network() else ""
+    return {"steps": steps, "warning": unreachable if is_loopback_only(login) else inner}

@@ -57,6 +57,18 @@ class PeerTests(SynchronousTestCase):
 
         self.assertEqual(self.do(look()), (["pod-0-2", "pod-1-1", "pod-2-1"], {"files/00": b"text"}))
 
+    def test_lack_of_memory(self):
+        """A server that the kernel has killed for it is a problem of its machine."""
+        first = self.pods[0]
+        self.start(*self.pods)
+        self.world.run_until(lambda: first.is_announced)
+        start, node = next(iter(first.launcher.running.values()))
+        node.kill()
+        start.lacked_memory = True
+        self.world.run(20)
+        (problem,) = self.do(self.owner.health()).problems
+        self.assertEqual((problem.kind, problem.subject), (ProblemKind.MEMORY, first.host.ip))
+
     def test_other_side_of_a_fork(self):
         """The recovery is finished with the new member, although the peers have named those that still serve (S85)."""
         first, second, third = self.pods

@@ -1,0 +1,72 @@
+"""The command line of a MinIO container, as that of `dfs serve`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from itertools import islice
+
+from attrs import frozen
+
+from dfs.cli.errors import UsageError
+from dfs.protocol.messages.safety import MAX_LABELS
+
+RANGE = re.compile(r"\{(\d+)\.\.\.(\d+)\}")
+DOORS = {"--address": "--gateway", "--console-address": "--console"}
+NEEDLESS = ("--quiet", "--anonymous")  # dfs logs little, and no secret
+CERTIFICATES = "for HTTPS, use `dfs serve --cert FILE --cert-key FILE --https PORT` as the command"
+HINTS = {"--certs-dir": CERTIFICATES, "-S": CERTIFICATES, "--json": "set DFS_LOG_FORMAT=json instead"}
+
+
+@frozen
+class Translation:
+    """:ivar dropped: flags that ask for what dfs does anyway."""
+
+    flags: list[str]
+    folders: list[str]
+    dropped: list[str]
+
+
+def translate(words: Sequence[str], volumes: str = "") -> Translation:
+    """Raises UsageError for what dfs cannot obey.
+
+    :param words: what follows ``minio server``.
+    :param volumes: MINIO_VOLUMES, which counts if no folder is named.
+    """
+    found, rest = Translation([], [], []), iter(words)
+    patterns = []
+    for word in rest:
+        flag, has_value, value = word.partition("=")
+        if flag in DOORS:
+            found.flags.append(f"{DOORS[flag]}={door(value if has_value else next(rest, ''))}")
+        elif word in NEEDLESS:
+            found.dropped.append(word)
+        elif word.startswith("-"):
+            raise UsageError(f"dfs has nothing like MinIO's {flag}", HINTS.get(flag, "leave it out of the command"))
+        else:
+            patterns.append(word)
+    for pattern in patterns or volumes.split():
+        if re.match(r"https?://", pattern):
+            hint = "give each the command `dfs serve --peers HOST,HOST,HOST FOLDER...` and one DFS_PEER_SECRET"
+            raise UsageError(f"{pattern} names other machines", hint)
+        found.folders.extend(map(os.path.abspath, islice(_expand(pattern), MAX_LABELS + 1)))
+    if len(found.folders) > MAX_LABELS:
+        raise UsageError(f"a machine has at most {MAX_LABELS} disks", "name fewer folders")
+    return found
+
+
+def door(address: str) -> str:
+    """MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`."""
+    host, _, port = address.strip("\"'").rpartition(":")
+    return port if host in ("", "0.0.0.0", "[::]") else f"{'127.0.0.1' if host == 'localhost' else host}:{port}"
+
+
+def _expand(pattern: str) -> Iterator[str]:
+    if not (found := RANGE.search(pattern)):
+        yield pattern
+        return
+    if int(found[1]) > int(found[2]):
+        raise UsageError(f"{found[0]} names no folder", "write it as in /data{1...4}")
+    for number in range(int(found[1]), int(found[2]) + 1):
+        yield from _expand(pattern.replace(found[0], str(number).zfill(len(found[1])), 1))

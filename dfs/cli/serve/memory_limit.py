@@ -1,0 +1,22 @@
+"""Fits `dfs serve` into the memory that it may use: that of the machine, or the limit of a container or a unit."""
+
+from __future__ import annotations
+
+from dfs.cli.errors import CommandFailed
+from dfs.runtime.options import GATEWAY_MEMORY, LEAST_GATEWAY_MEMORY
+from dfs.runtime.units import format_size
+
+MIB = 1 << 20
+AT_REST = 128 * MIB  # the launcher and the supervisor, with one host and one disk
+PER_PROCESS, PER_DISK = 12 * MIB, 2 * MIB  # each further one
+PART = 2
+"""Transfers get one part in so many of the rest.  The other is for the chunk servers, the tables and the sockets."""
+
+
+def gateway_memory(usable: int, processes: int, disks: int) -> int:
+    """The default of DFS_GATEWAY_MEMORY.  Raises CommandFailed if not even the least fits."""
+    at_rest = AT_REST + (processes - 1) * PER_PROCESS + (disks - 1) * PER_DISK
+    if usable < (needed := at_rest + PART * LEAST_GATEWAY_MEMORY):
+        hint = f"raise the memory limit to {format_size(needed)} or more"
+        raise CommandFailed(f"{format_size(usable)} of memory are too little", hint, 2)
+    return min(GATEWAY_MEMORY.parse(GATEWAY_MEMORY.default), (usable - at_rest) // PART // MIB * MIB)

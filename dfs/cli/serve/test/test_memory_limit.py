@@ -1,0 +1,30 @@
+"""`dfs serve` fits itself into its memory, and tells when the kernel has killed a server for lack of it."""
+
+import signal
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.errors import CommandFailed
+from dfs.cli.serve import launcher
+from dfs.cli.serve.memory_limit import MIB, gateway_memory
+from dfs.runtime.units import parse_size
+
+
+class MemoryTests(SynchronousTestCase):
+    def test_default(self):
+        """It grows with the limit up to the usual one, and more disks leave less."""
+        found = [gateway_memory(limit * MIB, 2, disks) // MIB for limit, disks in ((256, 1), (256, 4), (8192, 4))]
+        self.assertEqual(found, [58, 55, 512])
+
+    def test_too_little(self):
+        """The limit that the refusal names is enough."""
+        hint = self.assertRaises(CommandFailed, gateway_memory, 128 * MIB, 2, 4).hint
+        self.assertEqual(gateway_memory(parse_size("".join(hint.split()[-4:-2])), 2, 4), 48 * MIB)
+
+    def test_kills(self):
+        """Only a SIGKILL that the kernel has counted is put down to memory."""
+        counts = [5, 5, 6, 6]
+        self.patch(launcher, "memory_kills", lambda: counts.pop(0))
+        kills = launcher._Kills()
+        told = [kills.words(-signal.SIGKILL).startswith(launcher.OUT_OF_MEMORY) for _ in range(3)]
+        self.assertEqual(told, [False, True, False])

@@ -1,0 +1,35 @@
+"""MinIO's command lines, as people write them in compose files."""
+
+import shlex
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.errors import UsageError
+from dfs.cli.minio_command import Translation, translate
+
+
+class TranslationTests(SynchronousTestCase):
+    def test_usual_lines(self):
+        """Flags may stand anywhere, and ranges keep their zeros."""
+        for line, expected in {
+            "/data --console-address :9001": Translation(["--console=9001"], ["/data"], []),
+            "--address=0.0.0.0:9100 --quiet /data/": Translation(["--gateway=9100"], ["/data"], ["--quiet"]),
+            "--console-address='\":9001\"' /d{1...2}": Translation(["--console=9001"], ["/d1", "/d2"], []),
+            "--address localhost:9 /{09...10}{1...1}": Translation(["--gateway=127.0.0.1:9"], ["/091", "/101"], []),
+        }.items():
+            self.assertEqual(translate(shlex.split(line)), expected)
+
+    def test_variable(self):
+        """MINIO_VOLUMES counts where the command names no folder."""
+        self.assertEqual([translate(words, "/a /b").folders for words in ([], ["/c"])], [["/a", "/b"], ["/c"]])
+
+    def test_refusals(self):
+        """What dfs cannot obey is refused, with what to do instead."""
+        for line, hint in {
+            "http://minio{1...4}/data": "--peers",
+            "--certs-dir /certs /data": "--cert",
+            "--ftp=address=:8021 /data": "leave it out",
+            "/d{4...1}": "{1...4}",
+            "/d{1...99999999999}": "fewer",
+        }.items():
+            self.assertIn(hint, self.assertRaises(UsageError, translate, line.split()).hint)

@@ -1,0 +1,37 @@
+"""The volumes of a container: which of them outlive it, and which wait for files.  Everything here blocks."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from dfs.runtime.container import platform
+from dfs.runtime.local_cluster import BESIDE_MINIO, DISK_FILE
+from dfs.serve import mounts
+from dfs.serve.mounts import FileSystem
+
+ANONYMOUS = re.compile(r"/[0-9a-f]{64}/_data$|/kubernetes\.io~empty-dir/")
+"""The root of a volume that the engine has made for one container, or of a pod's emptyDir."""
+
+NOT_FOR_FILES = re.compile(r"/(dev|etc|proc|root|run|sys|tmp|usr|var/(run|tmp|log))(/|$)")
+
+
+def goes_with_container(found: FileSystem) -> bool:
+    """Whether what is stored there is deleted with the container."""
+    return bool(platform()) and (found.mount == "/" or ANONYMOUS.search(found.root) is not None)
+
+
+def for_files() -> list[str]:
+    """The mount points of this container's lasting volumes that are empty or hold a disk.  Raises OSError."""
+    if not platform():
+        return []
+    places = [each for each in mounts.mount_points() if not NOT_FOR_FILES.match(each)]
+    return sorted(each for each in places if not goes_with_container(mounts.file_system_of(each)) and _awaits(each))
+
+
+def _awaits(folder: str) -> bool:
+    try:
+        names = set(os.listdir(folder))
+    except OSError:  # a single file is mounted, or the folder is of another user
+        return False
+    return names <= {"lost+found"} or not names.isdisjoint((DISK_FILE, BESIDE_MINIO))

@@ -1,0 +1,212 @@
+#!/opt/dfs/bin/python -I
+"""The entry of the container image, and its `dfs` and `minio`.
+
+It takes a whole command, MinIO's command, or just the flags of `dfs serve`. It chooses the disks if none is named, and
+runs the real `dfs` as the user who owns the volumes.
+
+Only an empty folder ever gets another owner. A server leaves its address in the file GATEWAY for the health check, and
+commands of `docker exec` run as the owner of that file.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import re
+import signal
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+MEMORY = Path("/dev/shm")  # writable with a read-only root too
+GATEWAY = MEMORY / "dfs-gateway"
+DEFAULT_DISK = "data"  # in the image's own volume
+BITNAMI = "/bitnami/minio/data"
+USUAL_VOLUMES = re.compile(rf"/data\d*|{BITNAMI}")
+MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/certs/public.crt"
+MOVE = """\
+{first} holds MinIO's data, which dfs cannot read. Nothing was changed. To move the files:
+  1. Give this service MinIO's image again.
+  2. Add a service `dfs` with this image, the same variables, other ports, and a new volume at /data.
+  3. docker compose exec -e AWS_ACCESS_KEY_ID=ROOT-USER -e AWS_SECRET_ACCESS_KEY=ROOT-PASSWORD dfs \\
+         dfs import http://MINIO-SERVICE:9000
+Without room for a second copy, give `dfs` the volumes of MinIO and the command `dfs serve {hidden}`,
+and add --move to the import."""
+Owner = tuple[int, int]
+
+
+def owner_of(path: Path) -> Owner:
+    status = path.stat()
+    return status.st_uid, status.st_gid
+
+
+def is_empty(folder: Path) -> bool:
+    try:
+        return set(os.listdir(folder)) <= {"lost+found"}
+    except OSError:  # dfs will say what is wrong with it
+        return False
+
+
+def choose_owner(folders: Sequence[Path], default: Owner) -> Owner:
+    """The owner of the stored data, or else that of a volume.  Empty volumes are given to this user."""
+    from dfs.serve.mounts import file_system_of
+
+    keys = [key for folder in folders if os.path.exists(key := folder / "cluster.key")]
+    volumes = [next(filter(os.path.exists, (folder, *folder.parents))) for folder in folders]
+    # A mistyped path must not make it root, which could store the files in the container itself.
+    volumes = [each for each in volumes if file_system_of(os.path.realpath(each)).mount != "/"]
+    empty = list(filter(is_empty, volumes))
+    fixed = [owner_of(path) for path in (*keys, *volumes) if path not in empty]
+    owner = next(iter(fixed or [each for each in map(owner_of, empty) if each[0] not in (0, default[0])]), default)
+    for volume in empty:
+        if owner[0] not in (0, owner_of(volume)[0]):
+            try:
+                os.chown(volume, *owner)
+            except OSError:  # a network share, or no CAP_CHOWN
+                if not fixed:
+                    return owner_of(volume)
+    return owner
+
+
+def refuse(sentence: str, code: int = 2) -> NoReturn:
+    print(f"dfs: {sentence}", file=sys.stderr)
+    sys.exit(code)
+
+
+def unnamed_disks() -> list[str]:
+    """The volumes at the usual places, if they have the files or the image's own would go with the container."""
+    from dfs.runtime.local_cluster import DISK_FILE
+    from dfs.serve import mounts, volumes
+
+    if os.path.exists(f"{DEFAULT_DISK}/{DISK_FILE}"):
+        return [DEFAULT_DISK]
+    usual = sorted(map(disk_in, filter(USUAL_VOLUMES.fullmatch, mounts.mount_points())))
+    has_files = any(os.path.exists(f"{folder}/{DISK_FILE}") for folder in usual)
+    if usual and (has_files or volumes.goes_with_container(mounts.file_system_of(os.getcwd()))):
+        return usual
+    return [DEFAULT_DISK]
+
+
+def disk_in(volume: str) -> str:
+    """After a move from MinIO, the disk is a folder in its volume."""
+    from dfs.runtime.local_cluster import BESIDE_MINIO
+
+    return inner if os.path.isdir(inner := f"{volume}/{BESIDE_MINIO}") else volume
+
+
+def refuse_minio_data(folders: Sequence[str]) -> None:
+    from dfs.runtime.local_cluster import BESIDE_MINIO
+    from dfs.serve.system import MINIO_FOLDER
+
+    if all(os.path.isdir(f"{folder}/{MINIO_FOLDER}") for folder in folders):
+        refuse(MOVE.format(first=folders[0], hidden=" ".join(f"{folder}/{BESIDE_MINIO}" for folder in folders)))
+
+
+def from_minio(words: list[str]) -> list[str]:
+    """:param words: what follows `minio server`."""
+    from dfs.cli.errors import UsageError
+    from dfs.cli.minio_command import CERTIFICATES, translate
+
+    for path in filter(os.path.exists, MINIO_CERTIFICATES):
+        refuse(f"MinIO would serve HTTPS with {path}; {CERTIFICATES}")
+    try:
+        found = translate(words, os.environ.pop("MINIO_VOLUMES", ""))
+    except UsageError as error:
+        refuse(f"{error}; {error.hint}")
+    for flag in found.dropped:
+        print(f"dfs: MinIO's {flag} is not needed", file=sys.stderr)
+    return ["serve", *found.flags, *map(disk_in, found.folders)]
+
+
+def words_of(program: str, words: list[str]) -> list[str]:
+    """Those for `dfs`.  Any other program is run at once."""
+    if program == "entry" and words == ["dfs", "serve", DEFAULT_DISK]:  # the command of earlier images
+        words = []
+    if program == "entry" and words[:1] in (["dfs"], ["minio"]):
+        program, *words = words
+    if program != "dfs" and words[:1] == ["server"]:
+        return from_minio(words[1:])
+    if program == "minio":
+        refuse("this image takes only `minio server`; see `dfs --help` for the rest")
+    if program == "dfs" or words[:1] in (["serve"], ["--version"]):
+        return words
+    if words and not words[0].startswith("-"):
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, which the program would inherit
+        try:
+            os.execvp(words[0], words)
+        except OSError as error:
+            refuse(f"cannot run {words[0]}: {error.strerror}", 127)
+    if os.path.exists("dfs-cluster/cluster.toml"):  # a volume of the first image goes on as that
+        return ["cluster", "run", "--gateway", os.environ.get("DFS_GATEWAY") or "0.0.0.0:9000", *words]
+    return ["serve", *words]
+
+
+def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
+    """The words to run; and if they start a server, its folders and the address of its gateway."""
+    if {"serve", "cluster"}.isdisjoint(words[:1]) or not {"-h", "--help"}.isdisjoint(words):
+        return words, [], ""
+    from dfs.cli.errors import UsageError
+    from dfs.cli.parse import parse
+
+    if words[:2] == ["cluster", "run"]:
+        with suppress(UsageError):  # the real command prints it
+            options = parse(words)
+            return words, [Path(options.dir or "dfs-cluster").absolute()], str(options.gateway or "9000")
+    for is_named in (True, False) if words[0] == "serve" else ():
+        with suppress(UsageError):
+            options = parse(tried := words if is_named else ["serve", *unnamed_disks(), *words[1:]])
+            refuse_minio_data(options.names)
+            if options.names == [disk_in(BITNAMI)] and not options.console:
+                tried = [*tried, "--console=9001"]
+            host, gateway = options.address or "127.0.0.1", options.gateway or "9000"
+            if ":" not in gateway:
+                gateway = f"[{host}]:{gateway}" if ":" in host else f"{host}:{gateway}"
+            return tried, [Path(each) for each in (*options.names, options.metadata) if each], gateway
+    return words, [], ""
+
+
+def become(user: int, group: int) -> None:
+    try:
+        os.setgroups([each for each in os.getgroups() if each])  # those of --group-add stay
+        os.setgid(group)
+        os.setuid(user)
+    except OSError as error:
+        sys.exit(f"dfs: cannot become user {user}: {error.strerror}; start the container with --user {user}:{group}")
+
+
+def find_writable_folders() -> None:
+    """For the saved login, and for temporary files."""
+    home = Path(os.environ.get("HOME", "/"))
+    if not os.access(home / ".config" if os.path.exists(home / ".config") else home, os.W_OK):
+        os.environ["HOME"] = str(MEMORY / f"dfs-{os.getuid()}")
+    if not os.access("/tmp", os.W_OK):
+        os.environ.setdefault("TMPDIR", str(MEMORY))
+
+
+def main() -> None:
+    words, folders, gateway = read_command(words_of(Path(sys.argv[0]).name, sys.argv[1:]))
+    if os.getuid() == 0:
+        account = pwd.getpwnam("dfs")
+        owner = account.pw_uid, account.pw_gid
+        if folders:
+            owner = choose_owner(folders, owner)
+        elif GATEWAY.exists():
+            owner = owner_of(GATEWAY)
+        elif os.path.exists(saved := Path.home() / ".config"):
+            owner = owner_of(saved)
+        if owner[0]:
+            become(*owner)
+    find_writable_folders()
+    if gateway and not ("--recover" in words and GATEWAY.exists()):  # that only asks the server that runs
+        try:
+            GATEWAY.write_text(f"{gateway}\n")
+        except OSError as error:
+            print(f"dfs: cannot write {GATEWAY}: {error.strerror}; the health check needs DFS_GATEWAY", file=sys.stderr)
+    command = str(Path(sys.executable).with_name("dfs"))
+    os.execv(command, [command, *words])
+
+
+if __name__ == "__main__":
+    main()
