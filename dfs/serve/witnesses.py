@@ -12,6 +12,7 @@ from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
+from dfs.metaserver.lineage_file import NOTHING
 from dfs.protocol.lineage import contains
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.protocol.messages.forks import MAX_WHERE, with_witness
@@ -47,12 +48,19 @@ def _witnesses(machine: Machine, epoch: int) -> Iterator[Fork | None]:
     yield Fork(machine.memory.position, "")
 
 
+def _is_in_doubt(disk: Disk, name: str, epoch: int) -> bool:
+    """Whether its log is damaged, and a recovery may have gone on without changes that are still in it."""
+    member = disk.lineages[name]
+    return bool(epoch) and member is not None and member.end is None and member is not NOTHING
+
+
 async def report(machine: Machine, client: Client, served: LineageReport) -> None:
     """Tell the leader of those with changes that it lacks, and have the folders deleted that have none."""
     epoch = epoch_of(served.term)
     for disk, _ in machine.in_use():
         for name in disk.lineages.keys() - {METADATA}:
-            if (witness := folder_witness(machine, disk, name, epoch)) and contains(served.lineage, witness.lineage):
+            witness = None if _is_in_doubt(disk, name, epoch) else folder_witness(machine, disk, name, epoch)
+            if witness and contains(served.lineage, witness.lineage):
                 disk.discard(name)
     for witness in list(filter(None, _witnesses(machine, epoch))):
         if with_witness(served.forks, served.lineage, witness) != served.forks:
@@ -68,6 +76,8 @@ def kept(machine: Machine, served: LineageReport | None) -> list[str]:
         for name in sorted(disk.lineages.keys() - {METADATA}):
             witness = folder_witness(machine, disk, name, machine.notes.epoch)
             is_given_up = witness is None or (served is not None and any(f.settles(witness) for f in served.forks))
+            if witness and served and contains(served.lineage, witness.lineage):
+                is_given_up |= _is_in_doubt(disk, name, machine.notes.epoch)
             found += [f"{disk.contents.path}/{name}"] if is_given_up and disk.contents else []
     return found
 
