@@ -20,7 +20,7 @@ DOORS = {
     "MINIO_API_PORT_NUMBER": "gateway",  # these two are Bitnami's
     "MINIO_CONSOLE_PORT_NUMBER": "console",
 }
-FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url"}
+FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url", "MINIO_PROMETHEUS_AUTH_TYPE": "minio_metrics"}
 """Variables that stand for flags of `dfs serve`.  Those of DOORS do so only in a container: on a machine, the MinIO
 that has these ports may still run."""
 ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"

@@ -37,11 +37,17 @@ def _has_content(path: str) -> bool:
         return False
 
 
-class _SharedLook:
-    """One look at the cluster, whose word all callers get for a moment."""
+class SharedLook:
+    """One look at the cluster, whose word all callers get for a moment.
 
-    def __init__(self, services: Services, wait: float, judge: Callable[[], Coroutine[Any, Any, str]]) -> None:
-        self._services, self._wait, self._judge = services, wait, judge
+    :param failure: the word if the cluster does not answer.
+    """
+
+    def __init__(
+        self, services: Services, wait: float, judge: Callable[[], Coroutine[Any, Any, str]],
+        failure: str = "unavailable",
+    ) -> None:  # fmt: skip
+        self._services, self._wait, self._judge, self._failure = services, wait, judge, failure
         self._lock = Lock()
         self._word, self._looked = "", float("-inf")
 
@@ -55,7 +61,7 @@ class _SharedLook:
             try:
                 self._word = await within(self._services, self._wait, self._judge())
             except DFSError:
-                self._word = "unavailable"
+                self._word = self._failure
             self._looked = reactor.seconds()
 
 
@@ -64,8 +70,8 @@ class Probes:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._ready = _SharedLook(services, WAIT, lambda: self._judge(for_maintenance=False))
-        self._maintenance = _SharedLook(services, WAIT + COUNT_WAIT, lambda: self._judge(for_maintenance=True))
+        self._ready = SharedLook(services, WAIT, lambda: self._judge(for_maintenance=False))
+        self._maintenance = SharedLook(services, WAIT + COUNT_WAIT, lambda: self._judge(for_maintenance=True))
 
     async def respond(self, request: Request) -> Response:
         word = "ok"

@@ -18,6 +18,7 @@ from dfs.gateway.console.metrics import Reporter
 from dfs.gateway.console.routes import Console, is_for_console, needs_first_gateway
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
 from dfs.gateway.minio import api as minio
+from dfs.gateway.minio import metrics
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.probes import Probes, is_probe
@@ -58,7 +59,7 @@ class Gateway(Service):
         self._changes = ledger.changes.elsewhere
         self._first = First(http, certificate, waited) if ledger.is_shared and not ledger.row else None
         self._further = Further(http, waited) if ledger.row else None
-        self._s3 = S3(self.services)
+        self._s3, self._metrics = S3(self.services), metrics.Metrics(self.services)
         self._directory = directory = Directory(self.services)
         self._sts = Sts(self.services, directory)
         self._console, self._reporter = Console(self.services, directory), Reporter(self.services, directory.outages)
@@ -73,6 +74,8 @@ class Gateway(Service):
             self.services.forget_signing_keys()
         if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):
             return await minio.respond(self.services, request)
+        if request.path == metrics.PATH and metrics.is_scrape(request) and not self._s3.hosted_bucket(request):
+            return await self._metrics.respond(request)
         if request.path == "/" and is_for_sts(request) and not self._s3.hosted_bucket(request):
             return await self._to_sts(request)
         if is_probe(request) and not self._s3.hosted_bucket(request):

@@ -49,6 +49,7 @@ class GatewayConfig:
     chunk_size: int | None = None
     disk_keys: DiskKeys | None = None
     console: str = ""
+    has_public_metrics: bool = False  # those of dfs.gateway.minio.metrics
     is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
     def bucket_of(self, host: str) -> str:

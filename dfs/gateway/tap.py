@@ -55,6 +55,7 @@ class Options(DaemonOptions):
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET; separate several by commas."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
+        ["minio-metrics", None, "jwt", "Who gets /minio/v2/metrics/cluster: jwt, for mc's token, or public."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
         ["ledger", None, None, "Given by `dfs serve`: what this process shares with its other gateway processes."],
         ["config", None, None, "TOML file of settings."],
@@ -73,6 +74,7 @@ class Options(DaemonOptions):
             listen=self["listen"] or ("" if self["https"] else DEFAULT_LISTEN),
             https=self["https"] or "",
             console=self["console"] or "",
+            has_public_metrics=self["minio-metrics"] == "public",
             domains=parse_domains(self["domain"]) if self["domain"] else (),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
@@ -84,6 +86,8 @@ class Options(DaemonOptions):
             disk_keys=_disk_keys(),
             is_read_only=bool(self["read-only"]),
         )
+        if self["minio-metrics"] not in ("jwt", "public"):
+            raise SettingError("--minio-metrics must be jwt or public")
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):

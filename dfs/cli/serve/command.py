@@ -117,6 +117,12 @@ def _gateway_processes(text: str) -> str:
     return _processes(text, 16)
 
 
+def _readers(text: str) -> str:
+    if text.lower() not in ("jwt", "public"):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither jwt nor public")
+    return text.lower()
+
+
 def _folder(text: str) -> str:
     if not text or "\n" in text:
         raise argparse.ArgumentTypeError(f"{text!r} is not a folder")
@@ -148,6 +154,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "https": lambda text: text if text == "off" else _door(text),
     "console": _door,
     "external_url": str,
+    "minio_metrics": _readers,
 }
 """Flags that may be given as DFS_ADDRESS and so on."""
 
@@ -169,6 +176,7 @@ def _flags(parser: Parser) -> None:
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
     add("--external-url", metavar="URL", help="the address that people and S3 clients use (DFS_EXTERNAL_URL)")
     add("--domain", type=_domains, action="append", help="serve buckets as BUCKET.DOMAIN too; repeatable (DFS_DOMAIN)")
+    add("--minio-metrics", metavar="jwt|public", type=_readers, help="who gets MinIO's metrics (DFS_MINIO_METRICS)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
         "--mirror", metavar="'NAME TARGET ...'", type=_mirror, action="append", default=[],
@@ -313,7 +321,8 @@ def doors_of(
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
-    flags = {name.replace("_", "-"): getattr(options, name) for name in ("cert", "cert_key", "external_url", "domain")}
+    names = "cert", "cert_key", "external_url", "domain", "minio_metrics"
+    flags = {name.replace("_", "-"): getattr(options, name) for name in names}
     if options.console and (console := place(options.console, http.host)) != http:
         if reason := "HTTPS is served there" if https and https.port == console.port else why_not_free(console):
             raise CommandFailed(f"the console cannot be served at {console}: {reason}", "choose another --console PORT")

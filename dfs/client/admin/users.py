@@ -406,6 +406,11 @@ class Users:
         answer = await self._context.ask(request, m.SignatureChecked)
         return None if not answer.matches else access_key_id if token else id_of(answer.number)
 
+    async def check_token(self, access_key_id: str, text: bytes, signature: bytes) -> bool:
+        """For gateways: verify the HS512 signature of a JWT.  Raises PermissionDenied for a key that is not known."""
+        request = m.CheckSignature(access_key_id, text, "", sha512=signature)
+        return (await self._context.ask(request, m.SignatureChecked)).matches
+
     async def body_key(self, access_key_id: str, salt: bytes, is_argon2: bool) -> bytes:
         """For gateways that act as an admin: the key with which `mc` encrypts a body under that admin's secret."""
         return (await self._context.ask(m.GetBodyKey(access_key_id, salt, is_argon2), m.SigningKey)).key

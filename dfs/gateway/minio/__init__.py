@@ -3,6 +3,7 @@
 api       the table of calls; authenticates an admin and answers errors
 call      one request, as a call sees it
 sealing   the encryption of bodies
+metrics   the page for Prometheus
 users, policies, keys, cluster
           the calls
 """

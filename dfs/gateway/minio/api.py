@@ -10,6 +10,7 @@ from dfs.gateway.http import Request, Response
 from dfs.gateway.minio import cluster, keys, policies, users
 from dfs.gateway.minio.call import AdminCall, AdminError, plain
 from dfs.gateway.s3.auth.authentication import sender_of
+from dfs.gateway.s3.auth.signature_v2 import is_in_header
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.services import Services
@@ -65,10 +66,9 @@ async def respond(services: Services, request: Request) -> Response:
 
 async def _admit(services: Services, request: Request) -> AdminCall:
     """A presigned link is refused: an application may sign links for any name that its users choose."""
-    if not request.headers.get("authorization") or {"X-Amz-Algorithm", "X-Amz-Signature", "Signature"} & set(
-        request.query
-    ):
-        raise S3Error("AccessDenied", "admin calls must be signed in their headers, with the keys of an admin")
+    is_link = not {"X-Amz-Algorithm", "X-Amz-Signature", "Signature"}.isdisjoint(request.query)
+    if is_link or not request.headers.get("authorization") or is_in_header(request):  # Version 2 signs no parameters
+        raise S3Error("AccessDenied", "admin calls must be signed in their headers by Version 4, with an admin's keys")
     sender = await sender_of(services, request, request.exchange.operation, "")
     request.share.trust()
     payload = Payload(request, sender.signature, sender.signing_key, services.runtime.threads, None)

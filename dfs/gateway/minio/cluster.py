@@ -11,7 +11,7 @@ from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.errors import BadRequest
 
 
-def _is_online(disk: Disk) -> bool:
+def is_online(disk: Disk) -> bool:
     return not (disk.is_lost or disk.is_down)
 
 
@@ -19,7 +19,7 @@ def _drive(index: int, disk: Disk) -> dict[str, object]:
     return {
         "endpoint": disk.path or disk.name,
         "path": disk.path,
-        "state": "ok" if _is_online(disk) else "offline",
+        "state": "ok" if is_online(disk) else "offline",
         "totalspace": disk.used + disk.free,
         "usedspace": disk.used,
         "availspace": disk.free,
@@ -31,7 +31,7 @@ async def info(call: AdminCall) -> Response:
     """The cluster as one pool with one set of drives, whose parity is the number of disks that files survive."""
     health = await call.services.health()
     disks, machines = health.layout.disks, health.layout.machines
-    states = {host: "online" if any(map(_is_online, own)) else "offline" for host, own in machines.items()}
+    states = {host: "online" if any(map(is_online, own)) else "offline" for host, own in machines.items()}
     servers = [
         {
             "endpoint": host,
@@ -43,7 +43,7 @@ async def info(call: AdminCall) -> Response:
         }
         for host, state in states.items()
     ]
-    online = sum(map(_is_online, disks))
+    online = sum(map(is_online, disks))
     backend = {
         "backendType": "Erasure",
         "onlineDisks": online,

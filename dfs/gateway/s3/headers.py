@@ -1,6 +1,7 @@
 """Headers that change what a request means: an operation obeys each of them, or the request is refused.
 
-A test compares these tables with every header in botocore's model of S3, so a new one cannot be overlooked.
+A test compares these tables with every header in botocore's model of S3, so a new one cannot be overlooked.  MinIO has
+no such model, so each of its headers is refused unless ONLY_FOR names it.
 """
 
 from __future__ import annotations
@@ -22,10 +23,16 @@ UNSUPPORTED = {
     "x-amz-grant-": NO_ACLS,
     "x-amz-website-redirect-location": "buckets are not served as websites",
     "x-amz-mfa": "there is no MFA delete",
+    "x-amz-meta-snowball-auto-extract": "a tar is not unpacked; upload its files one by one",
+    "x-minio-force-delete": "use `mc rm --recursive --versions --force`",
+    "x-minio-extract": "files are not read inside a zip; download it whole",
+    "x-minio-": "it is MinIO's own; leave it out",
 }
 """Beginnings of the headers that no operation obeys, with what to do instead."""
 
 _STARTS = tuple(UNSUPPORTED)
+OFF = ("false", "off", "")
+MINIO_PARAMETERS = ("x-minio-", "lambdaarn")
 
 READS = ("GetObject", "HeadObject", "GetObjectAttributes")
 WRITES = ("PutObject", "CopyObject", "CreateMultipartUpload", "CompleteMultipartUpload")
@@ -39,6 +46,7 @@ ONLY_FOR = {
     "x-amz-object-lock-mode": LOCKING,
     "x-amz-object-lock-retain-until-date": LOCKING,
     "x-amz-object-lock-legal-hold": LOCKING,
+    "x-minio-force-delete": ("DeleteBucket",),  # it fails as usual if the bucket is not empty
 }
 """Headers that only these operations obey.  Any other operation that changes something refuses them."""
 
@@ -61,14 +69,17 @@ VALUES = {
 
 
 def check_headers(request: Request, operation: str) -> None:
-    """Raises S3Error for a header that the operation would not obey."""
+    """Raises S3Error for a header or a parameter that the operation would not obey."""
     for name, value in request.headers.items():
-        if name.startswith(_STARTS) and value.lower() not in ("false", "off", ""):
+        if name.startswith(_STARTS) and value.lower() not in OFF and operation not in ONLY_FOR.get(name, ()):
             advice = next(advice for start, advice in UNSUPPORTED.items() if name.startswith(start))
             raise S3Error("NotImplemented", f"dfs does not support the header {name}: {advice}")
         if name in ONLY_FOR and operation not in ONLY_FOR[name] and request.method not in ("GET", "HEAD"):
             raise S3Error("NotImplemented", f"dfs does not support the header {name} in {operation}")
         if name in VALUES and value and value not in VALUES[name][1]:
             raise S3Error(VALUES[name][0], f"the header {name} must be {' or '.join(VALUES[name][1])}")
+    for name in request.query:
+        if name.lower().startswith(MINIO_PARAMETERS):
+            raise S3Error("NotImplemented", f"dfs does not support the parameter {name}: it is MinIO's own")
     if operation in ("PutObject", "UploadPart") and not request.has_length:
         raise S3Error("MissingContentLength", "send Content-Length; for an empty object, Content-Length: 0")

@@ -17,6 +17,8 @@ from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.messages.folders import MAX_RULES
 from dfs.protocol.values import LAST_DATE_MS, Properties
 
+DEFAULTS = {"x-amz-transition-default-minimum-object-size": "all_storage_classes_128K"}  # Terraform waits for it
+
 
 def _describe_filter(rule: ExpiryRule, folder: str) -> dict[str, Any]:
     """The Filter element of a rule.  S3 wants a single condition bare, and several inside an And."""
@@ -69,7 +71,7 @@ async def get(call: Call) -> Response:
     await call.buckets.get(call.bucket)
     if not (rules := with_ids(await call.fs.folders.expiry(call.folder))):
         raise S3Error("NoSuchLifecycleConfiguration", "the bucket has no lifecycle rules")
-    return answer("LifecycleConfiguration", {"Rule": [_describe(rule, call.folder) for rule in rules]})
+    return answer("LifecycleConfiguration", {"Rule": [_describe(rule, call.folder) for rule in rules]}, DEFAULTS)
 
 
 async def put(call: Call) -> Response:
@@ -80,7 +82,7 @@ async def put(call: Call) -> Response:
         raise S3Error("InvalidArgument", f"give 1 to {MAX_RULES} rules with different IDs")
     await call.fs.folders.set_expiry(call.folder, with_ids(rules))
     call.buckets.forget_rules(call.bucket)
-    return Response()
+    return Response(headers=dict(DEFAULTS))
 
 
 async def delete(call: Call) -> Response:

@@ -6,19 +6,21 @@ import re
 from base64 import b64decode, urlsafe_b64encode
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
-from dfs.client.s3_metadata import etag_of
+from dfs.client.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
 from dfs.gateway.http import Response
+from dfs.gateway.s3.auth.actions import may_see_tags
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.versions import FOREIGN, parse_id, show_id
-from dfs.protocol.messages import FileInfo, FilePage
+from dfs.protocol.messages import FileInfo, FilePage, Right, User
 from dfs.protocol.messages.history import VersionPage
 
 OWNED = element("Owner", OWNER)
 _is_plain = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch  # what `quote` leaves as it is
+_is_element = re.compile(r"[\w.-]+", re.ASCII).fullmatch
 
 
 def encoder(call: Call) -> Callable[[str], str]:
@@ -38,6 +40,30 @@ def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup
         f"<ETag>&quot;{escape(etag_of(info))}&quot;</ETag><Size>{info.size}</Size><StorageClass>STANDARD</StorageClass>"
     )
     return Markup(f"<Key>{escape(key)}</Key><LastModified>{modified}</LastModified>{stored or ''}{more}")
+
+
+async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
+    """Gives the metadata and tags of a listed object, if MinIO's ``metadata=true`` asks for them."""
+    if call.query.get("metadata") != "true":
+        return lambda info: ""
+    access = None if call.sender.is_guest else await call.fs.users.whoami()
+    public = (await call.buckets.get(call.bucket, cached=True)).settings.public.rules(call.folder)
+    user = access.user if access else User("guest", rules=public)
+
+    def describe(info: FileInfo | None) -> str:
+        if info is None:
+            return ""
+        headers, tags = to_headers(info), tags_of(properties_of(info))
+        own = {name.title(): value for name, value in headers.items() if _is_element(name) and name.startswith(META)}
+        is_hidden = bool(own) and not user.may(Right.READ, info.name)
+        is_hidden |= bool(tags) and (access is None or not may_see_tags(user, info.name))
+        if is_hidden and (access is None or access.protected):  # a job would take it for an object that has none
+            raise S3Error("AccessDenied", f"this key may not read the metadata or tags of {info.name}; list without")
+        shown = {name.lower(): headers[name] for name in ("Content-Type", *KEPT) if name in headers} | own
+        texts = {name: value.encode("latin-1").decode() for name, value in shown.items()}
+        return element("UserMetadata", texts) + element("UserTags", urlencode(tags) or None)
+
+    return describe
 
 
 def _modified(info: FileInfo) -> str:
@@ -70,7 +96,8 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
         await call.buckets.get(call.bucket)
     if not limit:
         page = FilePage((), b"")
-    objects = [_object(encode(info.name[cut:]), _modified(info), info, more) for info in page.files]
+    describe = await _describer(call)
+    objects = [_object(encode(info.name[cut:]), _modified(info), info, more + describe(info)) for info in page.files]
     elements = _common(call, page.folders, bool(page.token)) | {"Contents": objects}
     return elements, max([*page.folders[-1:], *(info.name for info in page.files[-1:])])[cut:] if page.token else None
 
@@ -135,9 +162,9 @@ async def _versions(call: Call, after: str, after_id: int | None) -> tuple[dict[
     )
     if not limit:
         page = VersionPage((), (), False, "", None)
-    entries = []
+    entries, describe = [], await _describer(call)
     for each in page.versions:
-        more = _version(each.version_id, each.is_latest)
+        more = _version(each.version_id, each.is_latest) + describe(each.info)
         entry = _object(encode(each.name[cut:]), exact_timestamp(each.changed_ms), each.info, more)
         entries.append(element("Version" if each.info else "DeleteMarker", entry))
     elements = _common(call, page.folders, page.more) | {"Contents": "".join(entries)}

@@ -124,6 +124,9 @@ class UserRequests:
         """
         await self._accounts()
         number, secret = self._s3_secret(request.access_key, request.token, request.even_disabled)
+        if request.sha512:
+            expected = hmac.digest(secret.encode(), request.text, "sha512")
+            return m.SignatureChecked(number, hmac.compare_digest(expected, request.sha512))
         expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
         return m.SignatureChecked(number, hmac.compare_digest(expected, request.signature.encode()))
 

@@ -323,13 +323,15 @@ class SigningKey:
 
 @record
 class CheckSignature:
-    """Is this the signature (Version 2, in base64) of the text?  It takes the secret, which a gateway never gets."""
+    """Is this the signature (Version 2, in base64) of the text?  It takes the secret, which a gateway never gets.
+    A ``sha512`` is checked in its place: the HMAC of a JWT."""
 
     access_key: AccessKey
     text: Annotated[bytes, Blob(MAX_SIGNED)]
     signature: Word
     even_disabled: Annotated[bool, Since(6)] = False
     token: Annotated[SessionToken, Since(6)] = b""
+    sha512: Annotated[bytes, Blob(64), Since(7)] = b""
 
 
 @record

@@ -7,7 +7,7 @@ shows only the part that the action names.  The cluster still checks each change
 from __future__ import annotations
 
 from dfs.gateway.s3.errors import S3Error
-from dfs.protocol.messages import Action, User
+from dfs.protocol.messages import Action, Right, User
 from dfs.protocol.messages.folders import top_folder
 
 OF_OPERATIONS = {
@@ -50,6 +50,11 @@ def reaches(user: User, actions: int, folder: str) -> bool:
         return True
     places = [folder, *(each.prefix for each in user.allowed if each.prefix.startswith(folder))]
     return any(user.actions(place) & actions for place in places)
+
+
+def may_see_tags(user: User, name: str) -> bool:
+    has_rule = any(name.startswith(rule.prefix) and rule.rights & Right.READ for rule in user.rules)
+    return user.admin or bool(user.actions(name) & Action.GET_TAGS) or (has_rule and user.may(Right.READ, name))
 
 
 def check(user: User, operation: str, name: str, of_version: bool) -> bool:

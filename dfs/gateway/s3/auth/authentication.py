@@ -58,11 +58,18 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
         access_key = _or_token(services, link.access_key, request.query, request.headers)
         return _without_key(await _check_v2(services, access_key, link.texts, link.signature), request)
+    if signature_v2.is_in_header(request):
+        claim = signature_v2.read_header(request, now, hosted_bucket, external_url)
+        access_key = _or_token(services, claim.access_key, request.headers)
+        return _without_key(await _check_v2(services, access_key, claim.texts, claim.signature), request)
     if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
         return _without_key(GUEST_KEY, request)
     signature = read_signature(request, now)
     access_key, key = await _signer(services, signature, request.query, request.headers)
     verify(request, signature, key, external_url)
+    is_unhashed = "x-amz-content-sha256" not in request.headers and "X-Amz-Algorithm" not in request.query
+    if is_unhashed and operation in ("PutObject", "UploadPart"):
+        signature = evolve(signature, payload=UNSIGNED)  # `curl --aws-sigv4 -T` signs an empty body in its place
     return Sender(access_key, signature, key)
 
 

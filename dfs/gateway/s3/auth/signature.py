@@ -9,7 +9,7 @@ import hmac
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from datetime import datetime
+from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import lru_cache
 from hashlib import sha256
@@ -108,12 +108,12 @@ def read_signature(request: Request, now: float, service: str = "s3") -> Signatu
             f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",
             Hint='with boto3: config=Config(signature_version="s3v4")',
         )
-    (signed_at, moment), names = _read_date(fields.get("Date", "")), fields.get("SignedHeaders", "")
+    (signed_at, moment), names = read_date(fields.get("Date", "")), fields.get("SignedHeaders", "")
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
     if not credential or credential[2] != moment[:8] or credential[4] != service:
         code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
         raise S3Error(code, f"the credential must be KEY/{moment[:8]}/REGION/{service}/aws4_request")
-    _check_time(signed_at, now, fields.get("Expires", "") if is_link else None)
+    check_time(signed_at, now, fields.get("Expires", "") if is_link else None)
     # whoever holds a link for an upload could otherwise add x-amz-copy-source, and read what its maker may read
     needed = {"host", *(name for name in headers if name.startswith("x-amz-"))} - {"x-amz-content-sha256"}
     if unsigned := needed.difference(names.split(";")):
@@ -142,16 +142,17 @@ def verify_form(policy: str, signature: Signature, key: bytes) -> None:
 
 
 @lru_cache(8)
-def _read_date(date: str) -> tuple[float, str]:
+def read_date(date: str) -> tuple[float, str]:
     """Parse a request's date.  Returns it in seconds, and in the format of X-Amz-Date."""
     try:
-        seconds = (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
+        moment = datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)
+        seconds = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()  # -0000 is read as no zone
     except (ValueError, OverflowError):
         raise S3Error("AccessDenied", "a signed request needs an X-Amz-Date such as 20260131T120000Z") from None
     return seconds, moment_of(seconds)
 
 
-def _check_time(signed_at: float, now: float, expires: str | None) -> None:
+def check_time(signed_at: float, now: float, expires: str | None) -> None:
     if signed_at > now + MAX_SKEW or (expires is None and signed_at < now - MAX_SKEW):
         theirs, ours = moment_of(signed_at), moment_of(now)
         sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"

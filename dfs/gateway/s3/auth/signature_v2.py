@@ -1,4 +1,4 @@
-"""Signature Version 2 in links, which boto3 and aws 1 make by default.
+"""Signature Version 2: in links, which boto3 and aws 1 make by default, and in the header, as scripts sign by hand.
 
 Version 2 signs little: the method, the path, Content-Type, Content-MD5, the x-amz- headers and a few parameters.  So a
 link is good only for OPERATIONS, and every x-amz- parameter counts as a signed header.  Otherwise whoever holds a link
@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote, urlsplit
 from attrs import frozen
 
 from dfs.gateway.http import Request
-from dfs.gateway.s3.auth.signature import ALGORITHM, moment_of
+from dfs.gateway.s3.auth.signature import ALGORITHM, check_time, moment_of, read_date
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages.users import MAX_SIGNED
 
@@ -22,12 +22,17 @@ CONTENT = ("content-md5", "content-type")
 """Signed headers that boto3 also writes into the link."""
 
 _PARAMETER = "partNumber|uploadId|versionId|response-[a-z-]+"
+_SUBRESOURCE = (
+    "acl|attributes|cors|delete|encryption|legal-hold|lifecycle|location|logging|notification|object-lock|policy|"
+    "policyStatus|replication|requestPayment|retention|tagging|uploads|versioning|versions|website"
+)
+"""All that choose an operation, except list-type, which no client signs."""
 _HEADER = re.compile(r"[\w!#$%&'*+.^`|~-]+:[^\x00-\x08\x0a-\x1f]*", re.ASCII)
 
 
 @frozen
-class Link:
-    """What a link claims: ``signature`` is that of one of the ``texts``, which all mean the same request."""
+class Claim:
+    """What a request claims: ``signature`` is that of one of the ``texts``, which all mean the same request."""
 
     access_key: str
     signature: str
@@ -38,7 +43,7 @@ def is_link(request: Request) -> bool:
     return "AWSAccessKeyId" in request.query and "authorization" not in request.headers
 
 
-def read_link(request: Request, operation: str, now: float, hosted_bucket: str = "", external_url: str = "") -> Link:
+def read_link(request: Request, operation: str, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
     """The link's claim, if it is well formed and has not expired.  Raises S3Error."""
     query, expires = request.query, request.query.get("Expires", "")
     if not {"AWSAccessKeyId", "Signature"} <= set(query) or not re.fullmatch("[0-9]{1,11}", expires):
@@ -48,25 +53,52 @@ def read_link(request: Request, operation: str, now: float, hosted_bucket: str =
     if operation not in OPERATIONS:
         sentence = f"a link of Signature Version 2 is good only for {', '.join(OPERATIONS)}; sign with {ALGORITHM}"
         raise S3Error("AccessDenied", sentence)
-    in_query = {name.lower(): value.encode().decode("latin-1") for name, value in query.items()}
-    content = [f"{name}:{request.headers.get(name, in_query.get(name, ''))}" for name in CONTENT]
-    headers = sorted(item for item in (request.headers | in_query).items() if item[0].startswith("x-amz-"))
+    in_query = _in_query(request)
+    content = {name: request.headers.get(name, in_query.get(name, "")) for name in CONTENT}
+    texts = _texts(request, content, expires, _PARAMETER, _paths(request, hosted_bucket, external_url))
+    return Claim(query["AWSAccessKeyId"], query["Signature"], texts)
+
+
+def is_in_header(request: Request) -> bool:
+    return request.headers.get("authorization", "").startswith("AWS ")
+
+
+def read_header(request: Request, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
+    """The claim of the Authorization header, if it is well formed and in time.  Raises S3Error."""
+    headers = request.headers
+    if not (found := re.fullmatch("AWS +([!-~]{1,128}):([!-~]+)", headers["authorization"])):
+        raise S3Error("InvalidArgument", "write the Authorization header as AWS ACCESS-KEY:SIGNATURE")
+    check_time(read_date(headers.get("x-amz-date") or headers.get("date", ""))[0], now, None)
+    date, paths = "" if headers.get("x-amz-date") else headers["date"], _paths(request, hosted_bucket, external_url)
+    if not hosted_bucket and re.fullmatch("/[^/]+", request.path):  # botocore signs a bucket with a slash behind it
+        paths += [f"{path}/" for path in paths]
+    content = {name: headers.get(name, "") for name in CONTENT}
+    return Claim(found[1], found[2], _texts(request, content, date, f"{_PARAMETER}|{_SUBRESOURCE}", paths))
+
+
+def _in_query(request: Request) -> dict[str, str]:
+    return {name.lower(): value.encode().decode("latin-1") for name, value in request.query.items()}
+
+
+def _texts(request: Request, content: dict[str, str], time: str, signed: str, paths: list[str]) -> tuple[bytes, ...]:
+    """:param signed: a pattern for the parameters that are signed."""
+    headers = sorted(item for item in (request.headers | _in_query(request)).items() if item[0].startswith("x-amz-"))
     lines = [f"{name}:{value.strip(' ')}" for name, value in headers]
-    parameters = sorted(item for item in query.items() if re.fullmatch(_PARAMETER, item[0]))
+    parameters = sorted(item for item in request.query.items() if re.fullmatch(signed, item[0]))
     # A value must not look like the beginning of the next one, or two requests would have one signature.
     if (
-        not all(map(_HEADER.fullmatch, content + lines))
+        not all(map(_HEADER.fullmatch, [*map(":".join, content.items()), *lines]))
         or any(":" in name for name, _ in headers)
-        or any(re.search(f"&({_PARAMETER})=", value) for _, value in parameters)
+        or any(re.search(f"&(({_PARAMETER})=|({_SUBRESOURCE})($|[&=]))", value) for _, value in parameters)
     ):
-        raise S3Error("AccessDenied", f"Signature Version 2 cannot protect a parameter of this link; use {ALGORITHM}")
-    head = "\n".join([request.method, *(line.partition(":")[2] for line in content), expires, *lines, ""])
-    tail = ("?" if parameters else "") + "&".join(map("=".join, parameters))
-    paths = _paths(request, hosted_bucket, external_url)
+        raise S3Error("AccessDenied", f"Signature Version 2 cannot protect one of these parameters; use {ALGORITHM}")
+    head = "\n".join([request.method, *content.values(), time, *lines, ""])
+    pairs = [f"{name}={text}" if text or re.fullmatch(_PARAMETER, name) else name for name, text in parameters]
+    tail = ("?" if parameters else "") + "&".join(pairs)
     texts = tuple(head.encode("latin-1") + (path + tail).encode() for path in dict.fromkeys(paths))
     if max(map(len, texts)) > MAX_SIGNED:
-        raise S3Error("AccessDenied", f"a link of Signature Version 2 may sign at most {MAX_SIGNED} bytes")
-    return Link(query["AWSAccessKeyId"], query["Signature"], texts)
+        raise S3Error("AccessDenied", f"Signature Version 2 may sign at most {MAX_SIGNED} bytes")
+    return texts
 
 
 def _paths(request: Request, hosted_bucket: str, external_url: str) -> list[str]:

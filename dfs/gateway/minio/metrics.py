@@ -1,0 +1,91 @@
+"""The few metrics of MinIO on which people's alerts stand, at MinIO's address and with its token."""
+
+from __future__ import annotations
+
+import json
+from base64 import urlsafe_b64decode
+
+from dfs.client.health import Health
+from dfs.gateway.console.call import within
+from dfs.gateway.http import Request, Response
+from dfs.gateway.minio.cluster import is_online
+from dfs.gateway.probes import COUNT_WAIT, WAIT, SharedLook
+from dfs.gateway.services import Services
+from dfs.protocol.errors import DFSError, PermissionDenied
+
+PATH = "/minio/v2/metrics/cluster"
+MAX_TOKEN = 2048
+NO_TOKEN = "Send the token that `mc admin prometheus generate` prints, or start with --minio-metrics public."
+
+
+def is_scrape(request: Request) -> bool:
+    """What an S3 client has signed is for a bucket called `minio`."""
+    is_signed = request.headers.get("authorization", "").startswith("AWS") or "Signature=" in request.raw_query
+    return request.method == "GET" and not is_signed
+
+
+def figures(health: Health) -> dict[str, int]:
+    """By their names after ``minio_cluster_``.  What is not known is left out."""
+    disks, machines = health.layout.disks, health.layout.machines.values()
+    drives, nodes = sum(map(is_online, disks)), sum(any(map(is_online, own)) for own in machines)
+    found = {
+        "health_status": int(health.is_serving),
+        "drive_online_total": drives,
+        "drive_offline_total": len(disks) - drives,
+        "drive_total": len(disks),
+        "nodes_online_total": nodes,
+        "nodes_offline_total": len(machines) - nodes,
+    }
+    if health.room is not None:
+        found["capacity_usable_free_bytes"] = health.room.fits
+        found["capacity_usable_total_bytes"] = health.room.fits + health.bytes
+        found["usage_total_bytes"] = health.bytes
+    return found
+
+
+def _page(found: dict[str, int]) -> str:
+    return "".join(f"# TYPE minio_cluster_{name} gauge\nminio_cluster_{name} {found[name]}\n" for name in found)
+
+
+def _decoded(part: str) -> bytes:
+    return urlsafe_b64decode(part + "==")
+
+
+class Metrics:
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._look = SharedLook(services, WAIT + COUNT_WAIT, self._measure, _page({"health_status": 0}))
+
+    async def _measure(self) -> str:
+        return _page(figures(await self._services.health(counts=False)))
+
+    async def respond(self, request: Request) -> Response:
+        status, text = 200, ""
+        try:
+            is_public = self._services.config.has_public_metrics
+            if not (is_public or await within(self._services, WAIT, self._is_allowed(request))):
+                status, text = 403, f"{NO_TOKEN}\n"
+        except DFSError:  # no token can be checked, and that the cluster is down is no secret
+            text = _page({"health_status": 0})
+        headers = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8", "Cache-Control": "no-store"}
+        return Response(status, headers, (text or await self._look.word()).encode())
+
+    async def _is_allowed(self, request: Request) -> bool:
+        """The token is a JWT that is signed with the secret of an access key, so the cluster compares."""
+        scheme, _, token = request.headers.get("authorization", "").partition(" ")
+        signed, _, signature = token.rpartition(".")
+        if scheme.lower() != "bearer" or len(token) > MAX_TOKEN:
+            return False
+        try:
+            claims, digest = json.loads(_decoded(signed.partition(".")[2])), _decoded(signature)
+            is_current = claims["iss"] == "prometheus" and claims["exp"] > self._services.runtime.wall_time()
+            access_key = claims["sub"]
+        except (ValueError, TypeError, KeyError, RecursionError):
+            return False
+        if not (is_current and isinstance(access_key, str) and access_key.isascii() and 0 < len(access_key) <= 128):
+            return False
+        users = (await self._services.client()).users
+        try:
+            return len(digest) == 64 and await users.check_token(access_key, signed.encode(), digest)
+        except PermissionDenied:
+            return False
