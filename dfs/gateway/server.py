@@ -72,6 +72,8 @@ class Gateway(Service):
             self._s3.forget_buckets()
             self.services.forget_policies()
             self.services.forget_signing_keys()
+        if (site := self.services.config.site_of(request.headers.get("host", ""))) is not None:
+            return await self._s3.visit(request, site)
         if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):
             return await minio.respond(self.services, request)
         if request.path == metrics.PATH and metrics.is_scrape(request) and not self._s3.hosted_bucket(request):

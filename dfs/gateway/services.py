@@ -49,16 +49,23 @@ class GatewayConfig:
     chunk_size: int | None = None
     disk_keys: DiskKeys | None = None
     console: str = ""
+    website_domains: tuple[str, ...] = ()
     has_public_metrics: bool = False  # those of dfs.gateway.minio.metrics
     is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
     def bucket_of(self, host: str) -> str:
         """The bucket that a Host header names, "" where the path names it.  The longest domain counts."""
-        if not self.domains:
-            return ""
-        name = "." + host.lower().partition(":")[0]
-        buckets = (name.removesuffix(f".{domain}")[1:] for domain in self.domains if name.endswith(f".{domain}"))
-        return min(buckets, key=len, default="")
+        return (_below(host, self.domains) or "") if self.domains else ""
+
+    def site_of(self, host: str) -> str | None:
+        """The bucket whose website a Host header names.  "" for a website domain itself, and None outside of those."""
+        return _below(host.partition(":")[0].removesuffix("."), self.website_domains) if self.website_domains else None
+
+
+def _below(host: str, domains: tuple[str, ...]) -> str | None:
+    name = "." + host.lower().partition(":")[0]
+    found = (name.removesuffix(f".{domain}")[1:] for domain in domains if name.endswith(f".{domain}"))
+    return min(found, key=len, default=None)
 
 
 class Services:

@@ -54,6 +54,7 @@ class Options(DaemonOptions):
         ["data", None, None, "Without --cert: folder for certificate.pem, which clients have to trust."],
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET; separate several by commas."],
+        ["website-domain", None, None, "Serve websites, and nothing else, as BUCKET.DOMAIN; several by commas."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
         ["minio-metrics", None, "jwt", "Who gets /minio/v2/metrics/cluster: jwt, for mc's token, or public."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
@@ -76,6 +77,7 @@ class Options(DaemonOptions):
             console=self["console"] or "",
             has_public_metrics=self["minio-metrics"] == "public",
             domains=parse_domains(self["domain"]) if self["domain"] else (),
+            website_domains=parse_domains(self["website-domain"]) if self["website-domain"] else (),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),
@@ -92,6 +94,9 @@ class Options(DaemonOptions):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
             raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
+        for host in filter(None, (*config.domains, urlsplit(config.external_url).hostname)):
+            if config.site_of(host) is not None:
+                raise SettingError(f"{host} lies in the --website-domain; give the websites a domain of their own")
         try:
             self.ledger = Ledger.parse(self["ledger"]) if self["ledger"] else Ledger()
         except (ValueError, OSError):
@@ -128,6 +133,7 @@ class Options(DaemonOptions):
         interface = re.search(r"interface=([\d.]+)", config.https)
         given = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
         named = [*filter(None, given), *(name for domain in config.domains for name in (domain, f"*.{domain}"))]
+        named += [f"*.{domain}" for domain in config.website_domains]
         hosts = [*certificate.own_hosts(), *named]
         folder = os.path.abspath(self["data"]) if self["data"] else ""
         if config.key_file and not (folder and certificate.is_self_signed(folder)):

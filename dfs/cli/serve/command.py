@@ -155,6 +155,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "console": _door,
     "external_url": str,
     "minio_metrics": _readers,
+    "website_domain": _domains,
 }
 """Flags that may be given as DFS_ADDRESS and so on."""
 
@@ -176,6 +177,7 @@ def _flags(parser: Parser) -> None:
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
     add("--external-url", metavar="URL", help="the address that people and S3 clients use (DFS_EXTERNAL_URL)")
     add("--domain", type=_domains, action="append", help="serve buckets as BUCKET.DOMAIN too; repeatable (DFS_DOMAIN)")
+    add("--website-domain", type=_domains, help="serve buckets as websites at BUCKET.DOMAIN (DFS_WEBSITE_DOMAIN)")
     add("--minio-metrics", metavar="jwt|public", type=_readers, help="who gets MinIO's metrics (DFS_MINIO_METRICS)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
@@ -321,7 +323,7 @@ def doors_of(
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
-    names = "cert", "cert_key", "external_url", "domain", "minio_metrics"
+    names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics"
     flags = {name.replace("_", "-"): getattr(options, name) for name in names}
     if options.console and (console := place(options.console, http.host)) != http:
         if reason := "HTTPS is served there" if https and https.port == console.port else why_not_free(console):

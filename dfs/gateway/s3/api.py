@@ -24,6 +24,7 @@ from dfs.gateway.s3 import (
     public,
     tags,
     versions,
+    website,
 )
 from dfs.gateway.s3.auth import actions, signature_v2
 from dfs.gateway.s3.auth.authentication import sender_of
@@ -71,7 +72,9 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     ),
     "GET /bucket?notification": ("GetBucketNotificationConfiguration", fixed("NotificationConfiguration")),
     "GET /bucket?logging": ("GetBucketLogging", fixed("BucketLoggingStatus")),
-    "GET /bucket?website": ("GetBucketWebsite", absent("NoSuchWebsiteConfiguration", "website")),
+    "GET /bucket?website": ("GetBucketWebsite", website.get),
+    "PUT /bucket?website": ("PutBucketWebsite", website.put),
+    "DELETE /bucket?website": ("DeleteBucketWebsite", website.delete),
     "GET /bucket?replication": ("GetBucketReplication", absent("ReplicationConfigurationNotFoundError", "replication")),
     "GET /bucket?policy": ("GetBucketPolicy", public.get_policy),
     "PUT /bucket?policy": ("PutBucketPolicy", public.put_policy),
@@ -129,7 +132,7 @@ MAY_BE_EMPTY = (
     "prefix", "delimiter", "marker", "start-after", "continuation-token", "fetch-owner", "key-marker", "max-",
     "version-id-marker", "upload-id-marker", "part-number-marker", "versionid", "encoding-type", "response-", "x-",
 )  # fmt: skip
-"""Any other parameter without a value is a subresource: ``DELETE /bucket?website`` must not delete the bucket."""
+"""Any other parameter without a value is a subresource: ``DELETE /bucket?metrics`` must not delete the bucket."""
 
 EMPTY_CRC32 = (f"{checksums.HEADER}crc32", "AAAAAA==")  # SDKs put it into links for bodies that they do not know
 _log = Logger()
@@ -178,6 +181,10 @@ class S3:
     def hosted_bucket(self, request: Request) -> str:
         """The bucket that the host name names, "" where the path does."""
         return self._services.config.bucket_of(request.headers.get("host", ""))
+
+    async def visit(self, request: Request, site: str) -> Response:
+        """Answer a visitor of this bucket's website."""
+        return await website.visit(request, site, self._buckets, self.respond)
 
     async def respond(self, request: Request) -> Response:
         bucket, key = self.hosted_bucket(request), request.path[1:]

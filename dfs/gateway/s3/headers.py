@@ -21,7 +21,7 @@ UNSUPPORTED = {
     "x-amz-if-match-": "use If-Match with the ETag",
     "x-amz-write-offset-bytes": "append with `dfs put --append`",
     "x-amz-grant-": NO_ACLS,
-    "x-amz-website-redirect-location": "buckets are not served as websites",
+    "x-amz-website-redirect-location": "redirect in the page itself",
     "x-amz-mfa": "there is no MFA delete",
     "x-amz-meta-snowball-auto-extract": "a tar is not unpacked; upload its files one by one",
     "x-minio-force-delete": "use `mc rm --recursive --versions --force`",

@@ -91,7 +91,7 @@ class GatewayCase(SynchronousTestCase):
     def begin(self, method, url, body=b"", headers=(), room=Socket.room):
         """Send a request, with Content-Length if it has a body; its socket."""
         length = {"Content-Length": str(len(body))} if body else {}
-        headers = {**length, **dict(headers), "Host": URL.removeprefix("http://"), "Connection": "close"}
+        headers = {**length, "Host": URL.removeprefix("http://"), **dict(headers), "Connection": "close"}
         lines = [f"{method} {url.removeprefix(URL)} HTTP/1.1"]
         lines += [f"{name}: {text.decode() if isinstance(text, bytes) else text}" for name, text in headers.items()]
         socket = Socket(lenient=True)

@@ -191,7 +191,7 @@ class S3Tests(ServeCase):
         refused = [
             outcome(self.s3.put_object, Key="kept", ServerSideEncryption="AES256"),
             outcome(self.s3.put_object, Key="kept", WriteOffsetBytes=5),
-            outcome(self.s3.delete_bucket_website, Bucket="other"),
+            outcome(self.s3.delete_bucket_replication, Bucket="other"),
             outcome(self.s3.put_bucket_versioning, VersioningConfiguration={"MFADelete": "Enabled"}),
             outcome(self.s3.put_bucket_lifecycle_configuration, LifecycleConfiguration={"Rules": [tiered]}),
         ]

@@ -29,6 +29,8 @@ OF_OPERATIONS = {
     "GetBucketPolicyStatus": Action.GET_PUBLIC_STATUS,
     "GetBucketLogging": Action.GET_PUBLIC,
     "GetBucketWebsite": Action.GET_PUBLIC,
+    "PutBucketWebsite": Action.PUT_PUBLIC,
+    "DeleteBucketWebsite": Action.PUT_PUBLIC,
     "GetBucketRequestPayment": Action.GET_PUBLIC,
     "GetBucketNotificationConfiguration": Action.GET_NOTIFICATION,
     "GetBucketReplication": Action.GET_REPLICATION,

@@ -1,0 +1,89 @@
+"""Buckets as static websites.
+
+A site is served only as BUCKET.DOMAIN of a website domain, where there is neither S3 nor a console.  So its scripts may
+run.  Each page is a guest's GetObject, and the bucket's public rules decide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from urllib.parse import quote
+
+from attrs import evolve
+
+from dfs.client.names import is_bucket_name
+from dfs.client.s3_metadata import S3, checked
+from dfs.gateway.http import Request, Response
+from dfs.gateway.s3.call import Buckets, Call
+from dfs.gateway.s3.documents import answer
+from dfs.gateway.s3.errors import S3Error
+from dfs.protocol.errors import DFSError
+
+INDEX, ERROR = f"{S3}website-index", f"{S3}website-error"
+PASSED = ("range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "origin")
+"""The headers of a visitor that reach GetObject."""
+MISSING = (400, 403, 404)  # a visitor does not learn which private objects there are
+
+
+async def get(call: Call) -> Response:
+    properties = (await call.own_bucket()).properties
+    if not (index := properties.get(INDEX)):
+        raise S3Error("NoSuchWebsiteConfiguration", "the bucket is not a website", BucketName=call.bucket)
+    error = {"Key": properties.get(ERROR)} if properties.get(ERROR) else None
+    return answer("WebsiteConfiguration", {"IndexDocument": {"Suffix": index}, "ErrorDocument": error})
+
+
+async def put(call: Call) -> Response:
+    document = await call.document()
+    if not call.services.config.website_domains:
+        raise S3Error("InvalidRequest", "this gateway serves no websites; start it with --website-domain")
+    if unknown := {each.tag for each in document} - {"IndexDocument", "ErrorDocument"}:
+        raise S3Error("NotImplemented", f"dfs does not support {min(unknown)}; redirect in the pages, or in a proxy")
+    index, error = document.findtext("IndexDocument/Suffix", ""), document.findtext("ErrorDocument/Key")
+    if not index or "/" in index:
+        raise S3Error("InvalidArgument", "give an index document without a slash, such as index.html")
+    await call.change_properties(lambda former: checked(former.changed({INDEX: index, ERROR: error or None})))
+    return Response()
+
+
+async def delete(call: Call) -> Response:
+    await call.change_properties(lambda former: former.changed({INDEX: None, ERROR: None}))
+    return Response(204)
+
+
+def _plain(status: int, sentence: str, **headers: str) -> Response:
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8", **headers}, f"{sentence}\n".encode())
+
+
+async def visit(
+    request: Request, name: str, buckets: Buckets, s3: Callable[[Request], Awaitable[Response]]
+) -> Response:
+    """:param s3: answers a request of S3 whose path names the bucket."""
+
+    async def fetch(key: str, method: str = request.method, passed: tuple[str, ...] = ()) -> Response:
+        path, headers = f"/{name}/{key}", {each: request.headers[each] for each in passed if each in request.headers}
+        asked = evolve(request, method=method, path=path, raw_path=quote(path), raw_query="", query={}, headers=headers)
+        request.exchange.error = ""
+        response = await s3(asked)
+        response.headers.pop("Content-Security-Policy", None)
+        return response
+
+    if request.method not in ("GET", "HEAD"):
+        return _plain(405, "A website can only be read.", Allow="GET, HEAD")
+    try:
+        bucket = await buckets.find(name, cached=True) if is_bucket_name(name) else None
+    except DFSError:
+        return _plain(503, "The website is not available at the moment.")
+    if bucket is None or not (index := bucket.properties.get(INDEX)):
+        return _plain(404, "There is no such website.")
+    key = request.path.removeprefix("/")
+    is_folder = not key.rpartition("/")[2]
+    if (page := await fetch(key + index if is_folder else key, passed=PASSED)).status not in MISSING:
+        return page
+    if not is_folder and (await fetch(f"{key}/{index}", "HEAD")).status == 200:
+        query = quote(request.raw_query, safe="%&=+;,/:@")
+        return _plain(302, "This is a folder.", Location=f"./{quote(key.rpartition('/')[2])}/{query and '?'}{query}")
+    if (error := bucket.properties.get(ERROR)) and (page := await fetch(error)).status == 200:
+        page.status = 404
+        return page
+    return _plain(404, "There is no such page.")
