@@ -23,8 +23,7 @@ from typing import NoReturn
 MEMORY = Path("/dev/shm")  # writable with a read-only root too
 GATEWAY = MEMORY / "dfs-gateway"
 DEFAULT_DISK = "data"  # in the image's own volume
-BITNAMI = "/bitnami/minio/data"
-USUAL_VOLUMES = re.compile(rf"/data\d*|{BITNAMI}")
+USUAL_VOLUMES = re.compile(r"/data\d*")
 MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/certs/public.crt"
 MOVE = """\
 {first} holds MinIO's data, which dfs cannot read. Nothing was changed. To move the files:
@@ -82,7 +81,8 @@ def unnamed_disks() -> list[str]:
 
     if os.path.exists(f"{DEFAULT_DISK}/{DISK_FILE}"):
         return [DEFAULT_DISK]
-    usual = sorted(map(disk_in, filter(USUAL_VOLUMES.fullmatch, mounts.mount_points())))
+    bitnami = [volumes.BITNAMI] if mounts.file_system_of(volumes.BITNAMI).mount != "/" else []
+    usual = sorted(map(disk_in, [*bitnami, *filter(USUAL_VOLUMES.fullmatch, mounts.mount_points())]))
     has_files = any(os.path.exists(f"{folder}/{DISK_FILE}") for folder in usual)
     if usual and (has_files or volumes.goes_with_container(mounts.file_system_of(os.getcwd()))):
         return usual
@@ -149,6 +149,7 @@ def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
         return words, [], ""
     from dfs.cli.errors import UsageError
     from dfs.cli.parse import parse
+    from dfs.serve.volumes import BITNAMI
 
     if words[:2] == ["cluster", "run"]:
         with suppress(UsageError):  # the real command prints it

@@ -23,11 +23,13 @@ MAX_REMEMBERED = 256
 class FileSystem:
     """:ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool.
     :ivar root: which folder of the file system or subvolume is mounted.  Only a bind mount has another one than "/".
+    :ivar is_tmpfs: a whole tmpfs is mounted, and not one of its folders.
     """
 
     mount: str
     device: str
     root: str = "/"
+    is_tmpfs: bool = False
 
 
 def file_system_of(path: str) -> FileSystem:
@@ -56,7 +58,8 @@ def find(mountinfo: str, path: str, system: str = "/sys") -> FileSystem:
         if is_within(path, mount) and (mount != "/" or found.mount == "/"):
             if subvolume := re.search(r",subvol=(/[^,]+)", tail):
                 root = root.removeprefix(subvolume[1]) or "/"
-            found = FileSystem(mount, _device(number, kind, _unescaped(source), system), _unescaped(root))
+            device = _device(number, kind, _unescaped(source), system)
+            found = FileSystem(mount, device, _unescaped(root), (kind, root) == ("tmpfs", "/"))
     return found
 
 

@@ -13,16 +13,17 @@ from dfs.serve.mounts import FileSystem
 ANONYMOUS = re.compile(r"/[0-9a-f]{64}/_data$|/kubernetes\.io~empty-dir/")
 """The root of a volume that the engine has made for one container, or of a pod's emptyDir."""
 
+BITNAMI = "/bitnami/minio/data"
 NOT_FOR_FILES = re.compile(r"/(dev|etc|proc|root|run|sys|tmp|usr|var/(run|tmp|log))(/|$)")
 
 
 def goes_with_container(found: FileSystem) -> bool:
     """Whether what is stored there is deleted with the container."""
-    return bool(platform()) and (found.mount == "/" or ANONYMOUS.search(found.root) is not None)
+    return bool(platform()) and (found.mount == "/" or found.is_tmpfs or ANONYMOUS.search(found.root) is not None)
 
 
 def for_files() -> list[str]:
-    """The mount points of this container's lasting volumes that are empty or hold a disk.  Raises OSError."""
+    """The mount points of this container's lasting volumes that may be meant for files.  Raises OSError."""
     if not platform():
         return []
     places = [each for each in mounts.mount_points() if not NOT_FOR_FILES.match(each)]
@@ -30,6 +31,8 @@ def for_files() -> list[str]:
 
 
 def _awaits(folder: str) -> bool:
+    if mounts.is_within(BITNAMI, folder):  # a new volume above it gets the image's folders
+        return True
     try:
         names = set(os.listdir(folder))
     except OSError:  # a single file is mounted, or the folder is of another user
