@@ -15,11 +15,12 @@ FROM $BASE
 # Such files mount their volumes at these folders. A new volume gets the mode of its mount point, so any --user can write it.
 RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini curl wget && rm -rf /var/lib/apt/lists/* \
     && useradd --system --uid 900 --home-dir /var/lib/dfs dfs \
-    && install -d -o dfs -g dfs -m 1777 /var/lib/dfs /data /data1 /data2 /data3 /data4 /bitnami/minio/data
+    && install -d -o dfs -g dfs -m 1777 /var/lib/dfs /data /data1 /data2 /data3 /data4 /export /bitnami/minio/data
 COPY --from=build /opt/dfs /opt/dfs
 COPY tools/container-mc.sh /opt/container/mc
 COPY tools/container.py /opt/container/dfs
-RUN ln -s dfs /opt/container/entry && ln -s dfs /opt/container/minio
+RUN ln -s dfs /opt/container/entry && ln -s dfs /opt/container/minio \
+    && ln -s /opt/container/dfs /usr/bin/minio && ln -s /opt/container/dfs /usr/bin/docker-entrypoint.sh
 ENV PATH=/opt/container:/opt/dfs/bin:$PATH HOME=/var/lib/dfs DFS_CONTAINER=1
 WORKDIR /var/lib/dfs
 VOLUME /var/lib/dfs

@@ -22,6 +22,7 @@ from typing import NoReturn
 
 MEMORY = Path("/dev/shm")  # writable with a read-only root too
 GATEWAY = MEMORY / "dfs-gateway"
+HOME = "/var/lib/dfs"  # the image's working folder; that of MinIO's image is /
 DEFAULT_DISK = "data"  # in the image's own volume
 USUAL_VOLUMES = re.compile(r"/data\d*")
 MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/certs/public.crt"
@@ -90,10 +91,24 @@ def unnamed_disks() -> list[str]:
 
 
 def disk_in(volume: str) -> str:
-    """After a move from MinIO, the disk is a folder in its volume."""
+    """After a move from MinIO, and beside folders that were prepared for it, the disk is a folder in its volume."""
+    from dfs.cli.minio_command import prepared_buckets
     from dfs.runtime.local_cluster import BESIDE_MINIO
 
-    return inner if os.path.isdir(inner := f"{volume}/{BESIDE_MINIO}") else volume
+    inner = f"{volume}/{BESIDE_MINIO}"
+    return inner if os.path.isdir(inner) or prepared_buckets(volume) is not None else volume
+
+
+def ask_for_buckets(folders: Sequence[str]) -> None:
+    """For those that were prepared beside these disks."""
+    from dfs.cli.minio_command import prepared_buckets
+    from dfs.cli.minio_environment import BUCKETS
+    from dfs.runtime.local_cluster import BESIDE_MINIO
+
+    volumes = [os.path.dirname(each) for each in folders if os.path.basename(each) == BESIDE_MINIO]
+    if names := ",".join(name for volume in volumes for name in prepared_buckets(volume) or ()):
+        print(f"dfs: the empty folders in {volumes[0]} are added to {BUCKETS}: {names}", file=sys.stderr)
+        os.environ[BUCKETS] = f"{os.environ.get(BUCKETS, '')},{names}"
 
 
 def refuse_minio_data(folders: Sequence[str]) -> None:
@@ -112,16 +127,18 @@ def from_minio(words: list[str]) -> list[str]:
     for path in filter(os.path.exists, MINIO_CERTIFICATES):
         refuse(f"MinIO would serve HTTPS with {path}; {CERTIFICATES}")
     try:
-        found = translate(words, os.environ.pop("MINIO_VOLUMES", ""))
+        found = translate(words, os.environ.pop("MINIO_VOLUMES", ""), "/" if os.getcwd() == HOME else os.getcwd())
     except UsageError as error:
         refuse(f"{error}; {error.hint}")
     for flag in found.dropped:
         print(f"dfs: MinIO's {flag} is not needed", file=sys.stderr)
-    return ["serve", *found.flags, *map(disk_in, found.folders)]
+    ask_for_buckets(disks := list(map(disk_in, found.folders)))
+    return ["serve", *found.flags, *disks]
 
 
 def words_of(program: str, words: list[str]) -> list[str]:
     """Those for `dfs`.  Any other program is run at once."""
+    program = "entry" if program == "docker-entrypoint.sh" else program  # that of MinIO's image
     if program == "entry" and words == ["dfs", "serve", DEFAULT_DISK]:  # the command of earlier images
         words = []
     if program == "entry" and words[:1] in (["dfs"], ["minio"]):
@@ -159,6 +176,8 @@ def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
         with suppress(UsageError):
             options = parse(tried := words if is_named else ["serve", *unnamed_disks(), *words[1:]])
             refuse_minio_data(options.names)
+            if not is_named:
+                ask_for_buckets(options.names)
             if options.names == [disk_in(BITNAMI)] and not options.console:
                 tried = [*tried, "--console=9001"]
             host, gateway = options.address or "127.0.0.1", options.gateway or "9000"

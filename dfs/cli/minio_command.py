@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import islice
 
 from attrs import frozen
 
 from dfs.cli.errors import UsageError
+from dfs.client.names import is_bucket_name
 from dfs.protocol.messages.safety import MAX_LABELS
+from dfs.runtime.local_cluster import BESIDE_MINIO
 
 RANGE = re.compile(r"\{(\d+)\.\.\.(\d+)\}")
 DOORS = {"--address": "--gateway", "--console-address": "--console"}
 NEEDLESS = ("--quiet", "--anonymous")  # dfs logs little, and no secret
 CERTIFICATES = "for HTTPS, use `dfs serve --cert FILE --cert-key FILE --https PORT` as the command"
 HINTS = {"--certs-dir": CERTIFICATES, "-S": CERTIFICATES, "--json": "set DFS_LOG_FORMAT=json instead"}
+PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
 
 
 @frozen
@@ -28,18 +33,23 @@ class Translation:
     dropped: list[str]
 
 
-def translate(words: Sequence[str], volumes: str = "") -> Translation:
+def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Translation:
     """Raises UsageError for what dfs cannot obey.
 
     :param words: what follows ``minio server``.
     :param volumes: MINIO_VOLUMES, which counts if no folder is named.
+    :param base: the folder in which MinIO would run.
     """
     found, rest = Translation([], [], []), iter(words)
     patterns = []
     for word in rest:
         flag, has_value, value = word.partition("=")
         if flag in DOORS:
-            found.flags.append(f"{DOORS[flag]}={door(value if has_value else next(rest, ''))}")
+            address = door(value if has_value else next(rest, ""))
+            if flag == "--console-address" and address in ("", "0"):  # MinIO would draw a port
+                found.dropped.append(flag)
+            else:
+                found.flags.append(f"{DOORS[flag]}={address}")
         elif word in NEEDLESS:
             found.dropped.append(word)
         elif word.startswith("-"):
@@ -50,16 +60,36 @@ def translate(words: Sequence[str], volumes: str = "") -> Translation:
         if re.match(r"https?://", pattern):
             hint = "give each the command `dfs serve --peers HOST,HOST,HOST FOLDER...` and one DFS_PEER_SECRET"
             raise UsageError(f"{pattern} names other machines", hint)
-        found.folders.extend(map(os.path.abspath, islice(_expand(pattern), MAX_LABELS + 1)))
+        found.folders.extend(map(os.path.normpath, islice(_expand(os.path.join(base, pattern)), MAX_LABELS + 1)))
     if len(found.folders) > MAX_LABELS:
         raise UsageError(f"a machine has at most {MAX_LABELS} disks", "name fewer folders")
     return found
 
 
 def door(address: str) -> str:
-    """MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`."""
+    """MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes no host name.  Blocks."""
     host, _, port = address.strip("\"'").rpartition(":")
-    return port if host in ("", "0.0.0.0", "[::]") else f"{'127.0.0.1' if host == 'localhost' else host}:{port}"
+    if host in ("", "0.0.0.0", "[::]"):
+        return port
+    if host == "localhost":
+        host = "127.0.0.1"
+    elif not host.startswith("["):
+        with suppress(OSError, UnicodeError):  # the flag refuses it
+            host = socket.gethostbyname(host)
+    return f"{host}:{port}"
+
+
+def prepared_buckets(volume: str) -> list[str] | None:
+    """The empty folders of a volume, which scripts make for MinIO to take as buckets.  Blocks.
+
+    None if the volume is empty, or holds more than those, placeholders and the disk of dfs beside them.
+    """
+    with suppress(OSError):
+        names = set(os.listdir(volume)) - {"lost+found"}
+        folders = {name: os.path.join(volume, name) for name in sorted(names - PLACEHOLDERS - {BESIDE_MINIO})}
+        if names and all(is_bucket_name(name) and not os.listdir(path) for name, path in folders.items()):
+            return None if any(map(os.path.ismount, folders.values())) else list(folders)
+    return None
 
 
 def _expand(pattern: str) -> Iterator[str]:

@@ -318,15 +318,16 @@ def doors_of(
     if reason := why_not_free(http):
         hint = "choose another port with --gateway PORT, or stop the program that has it, such as MinIO or `dfs serve`"
         raise CommandFailed(f"S3 cannot be served at {http}: {reason}", hint)
-    if https and (reason := "HTTP is served there" if https.port == http.port else why_not_free(https)):
+    console = place(options.console, http.host) if options.console else http
+    if https and (reason := "HTTP is served there" if https.port in (http.port, console.port) else why_not_free(https)):
         if options.https or options.cert:
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
     names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics"
     flags = {name.replace("_", "-"): getattr(options, name) for name in names}
-    if options.console and (console := place(options.console, http.host)) != http:
-        if reason := "HTTPS is served there" if https and https.port == console.port else why_not_free(console):
+    if console != http:
+        if reason := why_not_free(console):
             raise CommandFailed(f"the console cannot be served at {console}: {reason}", "choose another --console PORT")
         flags["console"] = network.endpoint(console)
     words = tuple(f"--{flag}={value}" for flag, value in flags.items() if value)

@@ -1,11 +1,15 @@
 """What the image's entry makes of commands and mounts.  bench/lab/test_container.py runs it on a real engine."""
 
+import io
 import os
 import runpy
+import sys
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.parse import parse
+from dfs.cli.serve.command import doors_of
 from dfs.serve import mounts, volumes
 from dfs.test.pieces import ROOT
 
@@ -21,6 +25,7 @@ class EntryTests(SynchronousTestCase):
         self.addCleanup(os.chdir, os.getcwd())
         os.chdir(self.home)
         self.patch(os, "environ", {"DFS_CONTAINER": "1"})
+        self.patch(sys, "stderr", io.StringIO())
 
     def mount(self, roots):
         """:param roots: by mount point."""
@@ -38,3 +43,29 @@ class EntryTests(SynchronousTestCase):
         for place in "/bitnami", "/bitnami/minio", volumes.BITNAMI:
             self.mount({self.home: ANONYMOUS, place: "/mine"})
             self.assertEqual((self.entry["unnamed_disks"](), volumes.for_files()), ([volumes.BITNAMI], [place]))
+
+    def server(self, *names, program="minio"):
+        """The words for `dfs` after these folders were made in a volume."""
+        for name in names:
+            (self.home / "volume" / name).mkdir(parents=True)
+        return self.entry["words_of"](program, ["server", "volume"])
+
+    def test_prepared_buckets(self):
+        """Empty folders become buckets at each start, and the disk lies beside them."""
+        os.environ["MINIO_DEFAULT_BUCKETS"] = "given:public"
+        self.assertEqual(self.server("media", ".gitkeep"), ["serve", f"{self.home}/volume/.dfs"])
+        self.assertEqual(os.environ.pop("MINIO_DEFAULT_BUCKETS"), "given:public,media")
+        self.assertEqual(self.server(".dfs/chunks", "later"), ["serve", f"{self.home}/volume/.dfs"])
+        self.assertEqual(os.environ["MINIO_DEFAULT_BUCKETS"], ",later,media")
+
+    def test_other_volumes_are_not_prepared(self):
+        """An empty one is the disk itself, and one with MinIO's data gets no disk."""
+        self.assertEqual(self.server("lost+found", program="docker-entrypoint.sh"), ["serve", f"{self.home}/volume"])
+        self.assertEqual(self.server("media", ".minio.sys"), ["serve", f"{self.home}/volume"])
+        self.assertNotIn("MINIO_DEFAULT_BUCKETS", os.environ)
+
+    def test_console_on_the_port_of_https(self):
+        """The port that was asked for wins over the default."""
+        told = []
+        doors = doors_of(parse(["serve", "--console=9443", "/disk"]), "0.0.0.0", told.append, {9000, 9443})
+        self.assertEqual((doors.https, len(told), "9443" in doors.flags[0]), (None, 1, True))

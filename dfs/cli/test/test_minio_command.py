@@ -1,6 +1,7 @@
 """MinIO's command lines, as people write them in compose files."""
 
 import shlex
+import socket
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -18,6 +19,12 @@ class TranslationTests(SynchronousTestCase):
             "--address localhost:9 /{09...10}{1...1}": Translation(["--gateway=127.0.0.1:9"], ["/091", "/101"], []),
         }.items():
             self.assertEqual(translate(shlex.split(line)), expected)
+
+    def test_odd_words(self):
+        """A host name is looked up, a console needs no port, and MinIO runs in the root folder."""
+        self.patch(socket, "gethostbyname", {"minio": "172.18.0.2"}.__getitem__)
+        found = translate(["--address=minio:9000", "--console-address=:0", "./data"])
+        self.assertEqual(found, Translation(["--gateway=172.18.0.2:9000"], ["/data"], ["--console-address"]))
 
     def test_variable(self):
         """MINIO_VOLUMES counts where the command names no folder."""
