@@ -29,11 +29,14 @@ MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/cert
 MOVE = """\
 {first} holds MinIO's data, which dfs cannot read. Nothing was changed. To move the files:
   1. Give this service MinIO's image again.
-  2. Add a service `dfs` with this image, the same variables, other ports, and a new volume at /data.
+  2. Add a service `dfs` with this image, the same root user and password, other ports, and a new volume at /data.
   3. docker compose exec -e AWS_ACCESS_KEY_ID=ROOT-USER -e AWS_SECRET_ACCESS_KEY=ROOT-PASSWORD dfs \\
          dfs import http://MINIO-SERVICE:9000
 Without room for a second copy, give `dfs` the volumes of MinIO and the command `dfs serve {hidden}`,
 and add --move to the import."""
+EARLIER_CLUSTER = """\
+{disk} holds a cluster, and this command would start a new, empty one. Leave the command out, or move the
+files as doc/containers.md shows. If they are not needed, remove the container and that volume."""
 Owner = tuple[int, int]
 
 
@@ -75,17 +78,21 @@ def refuse(sentence: str, code: int = 2) -> NoReturn:
     sys.exit(code)
 
 
+def has_disk(folder: str) -> bool:
+    from dfs.runtime.local_cluster import DISK_FILE
+
+    return os.path.exists(f"{folder}/{DISK_FILE}")
+
+
 def unnamed_disks() -> list[str]:
     """The volumes at the usual places, if they have the files or the image's own would go with the container."""
-    from dfs.runtime.local_cluster import DISK_FILE
     from dfs.serve import mounts, volumes
 
-    if os.path.exists(f"{DEFAULT_DISK}/{DISK_FILE}"):
+    if has_disk(DEFAULT_DISK):
         return [DEFAULT_DISK]
     bitnami = [volumes.BITNAMI] if mounts.file_system_of(volumes.BITNAMI).mount != "/" else []
     usual = sorted(map(disk_in, [*bitnami, *filter(USUAL_VOLUMES.fullmatch, mounts.mount_points())]))
-    has_files = any(os.path.exists(f"{folder}/{DISK_FILE}") for folder in usual)
-    if usual and (has_files or volumes.goes_with_container(mounts.file_system_of(os.getcwd()))):
+    if usual and (any(map(has_disk, usual)) or volumes.goes_with_container(mounts.file_system_of(os.getcwd()))):
         return usual
     return [DEFAULT_DISK]
 
@@ -132,7 +139,10 @@ def from_minio(words: list[str]) -> list[str]:
         refuse(f"{error}; {error.hint}")
     for flag in found.dropped:
         print(f"dfs: MinIO's {flag} is not needed", file=sys.stderr)
-    ask_for_buckets(disks := list(map(disk_in, found.folders)))
+    disks = list(map(disk_in, found.folders))
+    if disks and has_disk(DEFAULT_DISK) and not any(map(has_disk, disks)):
+        refuse(EARLIER_CLUSTER.format(disk=os.path.abspath(DEFAULT_DISK)))
+    ask_for_buckets(disks)
     return ["serve", *found.flags, *disks]
 
 

@@ -69,3 +69,12 @@ class EntryTests(SynchronousTestCase):
         told = []
         doors = doors_of(parse(["serve", "--console=9443", "/disk"]), "0.0.0.0", told.append, {9000, 9443})
         self.assertEqual((doors.https, len(told), "9443" in doors.flags[0]), (None, 1, True))
+
+    def test_cluster_in_the_own_volume(self):
+        """MinIO's command starts no empty cluster beside it, and serves one that exists."""
+        for disk in "data", "volume":
+            (self.home / disk).mkdir()
+        (self.home / "data" / "disk.json").touch()
+        self.assertRaises(SystemExit, self.server)
+        (self.home / "volume" / "disk.json").touch()
+        self.assertEqual(self.server(), ["serve", f"{self.home}/volume"])
