@@ -15,6 +15,7 @@ from attrs import frozen
 
 from dfs.client import logins
 from dfs.client.api import Client
+from dfs.runtime.container import platform
 from dfs.runtime.interfaces import Runtime
 
 
@@ -31,9 +32,9 @@ class Endpoint:
     bundle: str = ""
 
     def exports(self) -> list[str]:
-        """Lines for a shell."""
+        """Lines for a shell.  That of a container's owner has none of the container's files."""
         lines = [f"export AWS_ENDPOINT_URL={quote(self.url)}"] if self.url else []
-        return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle else lines
+        return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle and not platform() else lines
 
 
 def _is_here(gateway: dict[str, Any]) -> bool:

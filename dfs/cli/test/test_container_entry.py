@@ -8,6 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.commands.endpoint import Endpoint
 from dfs.cli.parse import parse
 from dfs.cli.serve.command import doors_of
 from dfs.serve import mounts, volumes
@@ -78,3 +79,8 @@ class EntryTests(SynchronousTestCase):
         self.assertRaises(SystemExit, self.server)
         (self.home / "volume" / "disk.json").touch()
         self.assertEqual(self.server(), ["serve", f"{self.home}/volume"])
+
+    def test_exports_name_no_file(self):
+        """They are for a shell outside, where a bundle that is missing fails every request."""
+        exports = Endpoint("https://s3.test", "/authority.pem", "/bundle.pem").exports()
+        self.assertEqual(exports, ["export AWS_ENDPOINT_URL=https://s3.test"])
