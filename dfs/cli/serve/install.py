@@ -185,7 +185,8 @@ def _former_command() -> list[str]:
 
 def _ports_of(command: Sequence[str]) -> set[int]:
     flags = dict(word.partition("=")[::2] for word in command)
-    places = flags.get("--gateway", str(network.S3_PORT)), flags.get("--https", str(network.HTTPS_PORT))
+    defaults = {"--gateway": str(network.S3_PORT), "--https": str(network.HTTPS_PORT), "--console": ""}
+    places = [flags.get(flag, default) for flag, default in defaults.items()]
     return {int(port) for place in places if (port := place.rpartition(":")[2]).isdecimal()}
 
 

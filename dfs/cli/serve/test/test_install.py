@@ -25,6 +25,10 @@ class UnitTests(SynchronousTestCase):
         options = parse(["serve", "--install", "--domain=A.test,b.test", "--domain=c.test", "/disk"])
         self.assertIn("--domain=a.test,b.test,c.test", install.unit_text(options, {}, "dfs"))
 
+    def test_own_ports(self):
+        """All ports of the service that runs are free for its successor."""
+        self.assertEqual(install._ports_of(["--gateway=[::1]:80", "--console=9001", "/disk"]), {80, 9001, 9443})
+
     def test_left_out(self):
         """A disk of this cluster that is there must be named.  A missing one, or one of the former unit, is told."""
         folder = Path(self.mktemp()).resolve()
