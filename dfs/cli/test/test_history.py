@@ -73,6 +73,7 @@ class HistoryCase(SynchronousTestCase):
             options = parse(shlex.split(line))
             settings = resolve(SHARED, {setting.name: flag(options, setting) for setting in SHARED}, {}, "", "")
             offered = {"client": self.fs, "settings": settings, "runtime": runtime, "threads": threads}
+            offered["reactor"] = runtime.reactor
             ended = self.cluster.run(call(options, bar=Bar("", err, False), **offered))
         except Exception as error:
             ended = exit_code_of(error, False)
