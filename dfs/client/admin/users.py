@@ -9,6 +9,7 @@ import shlex
 from base64 import b64encode
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 
 from attrs import evolve
 
@@ -365,6 +366,11 @@ class Users:
     async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
+
+    async def set_public_block(self, folder: str, block: int) -> None:
+        """For gateways: replace the public access block of a top folder, a ``PublicBlock``.  0 ends it."""
+        request = partial(m.SetPublic, folder=folder, policy=None, acl=None, former=None, block=int(block))
+        await self._context.mutate(request, m.Done, False)
 
     async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
         """

@@ -1,4 +1,5 @@
-"""The operations on policies and ACLs.  Both only store rules for guests; the cluster checks them on each request."""
+"""The operations on policies, ACLs and what blocks them.  They only store rules for guests; the cluster checks those on
+each request."""
 
 from __future__ import annotations
 
@@ -6,13 +7,14 @@ from xml.etree.ElementTree import Element
 
 from dfs.client.iam.document import json_text
 from dfs.client.iam.public import parse_policy, render_policy
+from dfs.client.s3_metadata import S3
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.headers import NO_ACLS
 from dfs.protocol.messages import Right
-from dfs.protocol.messages.public import MAX_POLICY, PublicPolicy
+from dfs.protocol.messages.public import MAX_POLICY, PublicBlock, PublicPolicy
 
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
 PERMISSIONS = {"READ": Right.LIST.value, "WRITE": (Right.WRITE | Right.DELETE).value}
@@ -23,6 +25,14 @@ CANNED = {
     "public-read": PERMISSIONS["READ"],
     "public-read-write": PERMISSIONS["READ"] | PERMISSIONS["WRITE"],
 }
+BLOCKS = {
+    "BlockPublicAcls": PublicBlock.NEW_ACLS,
+    "IgnorePublicAcls": PublicBlock.ACLS,
+    "BlockPublicPolicy": PublicBlock.NEW_POLICIES,
+    "RestrictPublicBuckets": PublicBlock.POLICIES,
+}
+OWNERSHIP, NO_ACL = f"{S3}ownership", "BucketOwnerEnforced"
+OWNERSHIPS = (NO_ACL, "BucketOwnerPreferred", "ObjectWriter")  # objects have no owner, so the others mean the same
 _GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="{}"'
 
 
@@ -51,6 +61,53 @@ async def delete_policy(call: Call) -> Response:
 
 async def get_policy_status(call: Call) -> Response:
     return answer("PolicyStatus", {"IsPublic": bool((await call.own_bucket()).settings.public.rules(call.folder))})
+
+
+async def get_block(call: Call) -> Response:
+    if not (block := (await call.own_bucket()).settings.public.block):
+        raise S3Error("NoSuchPublicAccessBlockConfiguration", "the bucket has no public access block")
+    return answer("PublicAccessBlockConfiguration", {name: bool(block & flag) for name, flag in BLOCKS.items()})
+
+
+async def put_block(call: Call) -> Response:
+    await call.own_bucket()
+    given = {each.tag: (each.text or "").strip().lower() for each in await call.document()}
+    if not given.keys() <= BLOCKS.keys() or not {*given.values()} <= {"true", "false"}:
+        raise S3Error("MalformedXML", f"give true or false for {', '.join(BLOCKS)}")
+    await _set_block(call, PublicBlock.IS_SET + sum(BLOCKS[name] for name in given if given[name] == "true"))
+    return Response()
+
+
+async def delete_block(call: Call) -> Response:
+    if (await call.own_bucket()).settings.public.block:
+        await _set_block(call, 0)
+    return Response(204)
+
+
+async def _set_block(call: Call, block: int) -> None:
+    await call.fs.users.set_public_block(call.folder, block)
+    call.buckets.forget(call.bucket)
+
+
+async def get_ownership(call: Call) -> Response:
+    if not (ownership := (await call.own_bucket()).properties.get(OWNERSHIP)):
+        raise S3Error("OwnershipControlsNotFoundError", "the bucket has no ownership controls")
+    return answer("OwnershipControls", {"Rule": {"ObjectOwnership": ownership}})
+
+
+async def put_ownership(call: Call) -> Response:
+    acl, ownership = await _acl(call), (await call.document()).findtext("Rule/ObjectOwnership")
+    if ownership not in OWNERSHIPS:
+        raise S3Error("MalformedXML", f"ObjectOwnership must be one of {', '.join(OWNERSHIPS)}")
+    if acl and ownership == NO_ACL:
+        raise S3Error("InvalidBucketAclWithObjectOwnership", "the bucket has a public ACL; make that private first")
+    await call.change_properties(lambda former: former.changed({OWNERSHIP: ownership}))
+    return Response()
+
+
+async def delete_ownership(call: Call) -> Response:
+    await call.change_properties(lambda former: former.changed({OWNERSHIP: None}))
+    return Response(204)
 
 
 async def _change(call: Call, policy: PublicPolicy | None = None, acl: int | None = None) -> None:
@@ -85,6 +142,8 @@ async def put_acl(call: Call) -> Response:
     if wanted != present:
         if call.key:
             raise S3Error("NotImplemented", NO_ACLS)
+        if wanted and (await call.own_bucket()).properties.get(OWNERSHIP) == NO_ACL:
+            raise S3Error("AccessControlListNotSupported", f"the bucket's ownership is {NO_ACL}; use a policy")
         await _change(call, acl=wanted)
     return Response()
 

@@ -1,6 +1,7 @@
 """What only MinIO's clients and scripts send is obeyed or refused, and never gets success without being done."""
 
 import hmac
+import re
 import time
 from base64 import b64encode
 from email.utils import formatdate
@@ -12,6 +13,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from dfs.gateway.minio.metrics import PATH
+from dfs.gateway.s3.api import SUBRESOURCES
+from dfs.gateway.s3.auth import signature_v2
 from dfs.gateway.test.simulated import BOX, URL, GatewayCase, outcome
 from dfs.protocol.messages import Right, Rule
 
@@ -94,6 +97,11 @@ class HandSignedTests(GatewayCase):
         for added in "?x-amz-copy-source=box/secret", "?tagging", "?legal-hold":
             self.assertEqual(self.by_script("PUT", "/box/dump", f"/box/dump{added}", b"x"), 403, added)
         self.assertEqual(self.by_script("GET", "/minio/admin/v3/info"), 403)
+
+    def test_version_2_signs_each_subresource(self):
+        """A new operation cannot be overlooked."""
+        unsigned = {name for name in SUBRESOURCES if not re.fullmatch(signature_v2._SUBRESOURCE, name)}
+        self.assertEqual(unsigned, {"", "list-type", "uploadId", "events"})
 
     def test_curl(self):
         """`curl --aws-sigv4 -T` signs an empty body, and sends no hash."""

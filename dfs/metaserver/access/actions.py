@@ -75,7 +75,7 @@ def _choices(request: Any, right: Right, name: str) -> Iterator[int]:
     if kind in _ONE_OF:
         yield _ONE_OF[kind]
     elif kind is m.SetPublic:
-        is_removal = request.policy == m.PublicPolicy() and request.acl is None
+        is_removal = request.policy == m.PublicPolicy() and request.acl is None and request.block is None
         yield right if right is not Right.MANAGE else Action.DELETE_PUBLIC if is_removal else Action.PUT_PUBLIC
     elif kind is m.SetLock:
         yield from _to_lock(request)

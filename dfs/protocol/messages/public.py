@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Iterable
 from typing import Annotated
 
-from dfs.codec.fields import U8, AtMost, Text
+from dfs.codec.fields import U8, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
@@ -34,28 +35,42 @@ class PublicPolicy:
     text: Annotated[str, Text(MAX_POLICY)] = ""
 
 
+class PublicBlock(enum.IntFlag):
+    """S3's public access block."""
+
+    IS_SET = 1  # also if it blocks nothing
+    NEW_ACLS = 2
+    ACLS = 4  # they stay stored, and give nothing
+    NEW_POLICIES = 8
+    POLICIES = 16
+
+
 @record
 class Public:
-    """S3 sets two things apart: a policy, and the rights to the whole bucket that its ``acl`` gives."""
+    """S3 sets two things apart: a policy, and the rights to the whole bucket that its ``acl`` gives.  ``block`` is a
+    PublicBlock."""
 
     policy: PublicPolicy = PublicPolicy()
     acl: U8 = 0
+    block: Annotated[U8, Since(7)] = 0
 
     def rules(self, folder: str) -> tuple[Rule, ...]:
-        """The rules of the policy and the ACL, merged."""
-        return merged((*self.policy.rules, Rule(folder, self.acl)))
+        """The rules of the policy and the ACL that are in force, merged."""
+        of_policy = () if self.block and self.block & PublicBlock.POLICIES else self.policy.rules
+        return merged((*of_policy, Rule(folder, 0 if self.block and self.block & PublicBlock.ACLS else self.acl)))
 
 
 @record
 class SetPublic:
-    """Replace the policy of a top folder, its ACL, or both; None leaves one as it is.  With ``former`` it is refused
-    unless those are the folder's rules."""
+    """Replace the policy of a top folder, its ACL or its block; None leaves one as it is.  With ``former`` it is
+    refused unless those are the folder's rules."""
 
     operation: Operation
     folder: Name
     policy: PublicPolicy | None
     acl: U8 | None
     former: PublicRules | None
+    block: Annotated[U8 | None, Since(7)] = None
 
 
 @record

@@ -91,6 +91,8 @@ def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
 def to_publish(request: m.SetPublic) -> list[Need]:
     """The rights that making names public needs: MANAGE and each right given, so nobody gains a right that way."""
     rules = m.Public(request.policy or m.PublicPolicy(), request.acl or 0).rules(request.folder)
+    if request.block is not None:  # it may bring any stored rule into force
+        rules = (m.Rule(request.folder, m.Right.ALL),)
     given = [(right, rule.prefix) for rule in rules for right in m.Right if right & rule.rights]
     return [(m.Right.MANAGE, request.folder), *given]
 

@@ -24,7 +24,8 @@ CONTENT = ("content-md5", "content-type")
 _PARAMETER = "partNumber|uploadId|versionId|response-[a-z-]+"
 _SUBRESOURCE = (
     "acl|attributes|cors|delete|encryption|legal-hold|lifecycle|location|logging|notification|object-lock|policy|"
-    "policyStatus|replication|requestPayment|retention|tagging|uploads|versioning|versions|website"
+    "ownershipControls|policyStatus|publicAccessBlock|replication|requestPayment|retention|tagging|uploads|versioning|"
+    "versions|website"
 )
 """All that choose an operation, except list-type, which no client signs."""
 _HEADER = re.compile(r"[\w!#$%&'*+.^`|~-]+:[^\x00-\x08\x0a-\x1f]*", re.ASCII)

@@ -11,7 +11,7 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden, PreconditionFailed
 from dfs.protocol.messages import (
     ChangeKey,
     ChangeTerms,
@@ -30,6 +30,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import policy_of_key
+from dfs.protocol.messages.public import PublicBlock, merged
 from dfs.protocol.messages.users import (
     ADMIN,
     FORMER_MAX_KEYS,
@@ -132,6 +133,10 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     folder, present = command.folder, state.folder(command.folder).settings.public
     public = Public(command.policy or present.policy, present.acl if command.acl is None else command.acl)
     rules = public.rules(folder)
+    public = evolve(public, block=present.block if command.block is None else command.block)
+    if public.block & _blocks_against(command):
+        hint = "end it with `aws s3api delete-public-access-block`"
+        raise Forbidden(f"{quoted(folder)} has a public access block", hint=hint)
     if not folder or folder != top_folder(folder) or not all(rule.prefix.startswith(folder) for rule in rules):
         raise BadRequest(f"public rules must lie within one top folder, and not all lie in {quoted(folder)}")
     if any(rule.rights > Right.ALL for rule in rules):
@@ -147,6 +152,16 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
         raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
     settings.change(state, folder, public=public)
     return Done()
+
+
+def _blocks_against(command: SetPublic) -> int:
+    """As in S3, a policy may be stored that is not in force.  A rule of `dfs public` may not."""
+    against = PublicBlock.NEW_ACLS if command.acl else 0
+    if command.policy is None or not command.policy.rules:
+        return against
+    former = command.former
+    is_narrowed = former is not None and merged((*former, *command.policy.rules)) == former
+    return 0 if is_narrowed else against | PublicBlock.NEW_POLICIES | (0 if former is None else PublicBlock.POLICIES)
 
 
 def require_encryption(state: Transaction, command: RequireEncryption) -> Done:
