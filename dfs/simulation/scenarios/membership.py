@@ -71,6 +71,18 @@ async def shrink(env: Environment, name: str) -> SimulatedNode:
     return node
 
 
+async def address_is_free(env: Environment) -> None:
+    """That of a member that was removed, although it has not heard of that.  That of a present one is not."""
+    files, leader = await env.client.enter(), await env.leader()
+    gone = next(name for name in env.cluster.meta if name != leader.name)
+    addresses = dict(env.cluster.peers)
+    env.cluster.meta[gone].kill()
+    await shrink(env, gone)
+    await refused(files.membership.let_in("heir", addresses[leader.name]), BadRequest)
+    await files.membership.let_in("heir", addresses[gone])
+    await files.membership.remove("heir")
+
+
 async def members(env: Environment) -> Members:
     """As the leader has them."""
     files = await env.client.enter()
@@ -324,6 +336,7 @@ SCENARIOS = (
     Scenario("S28", "a restart with --join", restart_of_one_that_joined),
     Scenario("S32", "a lost member is replaced", dead_member_is_replaced, SMALL_LOG),
     Scenario("S32", "a member's tables are lost", tables_are_lost, SMALL_LOG),
+    Scenario("S32", "the address of a removed member is free", address_is_free),
     Scenario("R57", "a member is removed behind its back", removed_behind_its_back),
     Scenario("R56", "a removal that would stop the cluster", quorum_is_kept),
 )
