@@ -198,9 +198,12 @@ def wait_as_parent_of_all(work: Callable[[], None]) -> int:
 
 
 def reap_until(pid: int) -> int:
-    """The exit status of this child.  Others that end before it do not stay as zombies."""
+    """The exit status of this child.  Others that ended before it are reaped too, so that their CPU time counts."""
     while (ended := os.wait())[0] != pid:
         pass
+    with contextlib.suppress(ChildProcessError):  # of several zombies, wait returns the oldest child first
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
     return os.waitstatus_to_exitcode(ended[1])
 
 
