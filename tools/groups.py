@@ -30,7 +30,7 @@ TIMEOUTS = {
 """Seconds for one command, or one test on real processes, by group."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
-FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror"
+FOCUS = "history", "coding", "short-ways", "health", "serve", "mirror", "events"
 SEEDS = range(5, 40)
 """Of random clusters.  The unit tests have those below."""
 FOCUSED_SEEDS = range(5)

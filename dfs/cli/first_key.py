@@ -1,4 +1,4 @@
-"""A first S3 key and buckets from the environment, for a container that nobody logs in to.
+"""A first S3 key, buckets and webhooks from the environment, for a container that nobody logs in to.
 
 The environment is applied at every start.  What it does not name is left alone.  MinIO's variables count where
 ours are not set.
@@ -21,7 +21,7 @@ from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.client.s3_metadata import DROPS_SLASHES
 from dfs.protocol.errors import Advice, Unavailable
-from dfs.protocol.messages import ChosenKey, Right
+from dfs.protocol.messages import ChosenKey, NotifyTarget, Right
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.logins import Login, check_chosen, signing_key
 from dfs.protocol.values import Properties
@@ -44,23 +44,31 @@ class FirstKey:
     new_buckets: dict[str, int]
     cors: tuple[CorsRule, ...]
     variables: tuple[str, ...]
+    webhooks: tuple[NotifyTarget, ...] = field(default=(), repr=False)
     _created: set[str] = field(factory=set, init=False)  # a second try must finish what the first one began
 
     def __bool__(self) -> bool:
-        return bool(self.keys or self.buckets or self.new_buckets)
+        return bool(self.keys or self.buckets or self.new_buckets or self.webhooks)
 
     async def provide(self, admin: Login, runtime: Runtime, complain: Callable[[str], None]) -> bool:
-        """Give the keys to admin, and create the buckets.  Returns False if it should be tried again."""
+        """Give the keys to admin, and create buckets and targets.  Returns False if it should be tried again."""
         try:
             if self.keys is not None:
                 await _provide_keys(admin, runtime, *self.keys)
-            if self.buckets or self.new_buckets:
+            if self.buckets or self.new_buckets or self.webhooks:
                 async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
                     await self._provide_buckets(client)
+                    await self._provide_webhooks(client)
         except DFSError as error:
             complain(f"cannot apply {', '.join(self.variables)}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
+
+    async def _provide_webhooks(self, client: Client) -> None:
+        known = [each.target for each in (await client.notify.list()).deliveries] if self.webhooks else []
+        for target in self.webhooks:
+            if target not in known:
+                await client.notify.add(target.text, name=target.name, token=target.token.decode())
 
     async def _provide_buckets(self, client: Client) -> None:
         for name, is_public in self.buckets.items():
@@ -118,7 +126,8 @@ def from_environment(environment: Mapping[str, str], reads_minio: bool = False) 
     new_buckets = {} if buckets else minio.default_buckets(environment.get(minio.BUCKETS, ""))
     names += ["DFS_BUCKETS"] if buckets else [minio.BUCKETS] if new_buckets else []
     cors = OPEN_CORS if environment.get(minio.ORIGINS, "") in ("", "*") else ()
-    return FirstKey(keys, buckets, new_buckets, cors, tuple(names))
+    webhooks, variables = minio.webhooks(environment)
+    return FirstKey(keys, buckets, new_buckets, cors, (*names, *variables), tuple(webhooks))
 
 
 def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, list[str]]:

@@ -8,8 +8,10 @@ from pathlib import Path
 
 from dfs.cli.errors import UsageError
 from dfs.cli.output import printable
+from dfs.client.admin.notify import check_target
+from dfs.client.errors import BadRequest
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.protocol.messages import Right
+from dfs.protocol.messages import NotifyTarget, Right
 from dfs.runtime.settings import text_of
 
 USER, PASSWORD, BUCKETS = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS"
@@ -24,6 +26,8 @@ FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url", "MINIO_PR
 """Variables that stand for flags of `dfs serve`.  Those of DOORS do so only in a container: on a machine, the MinIO
 that has these ports may still run."""
 ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"
+WEBHOOK = "MINIO_NOTIFY_WEBHOOK_"
+ON = ("on", "true", "1", "t", "enabled")
 SECRETS = "/run/secrets"
 MAX_FILE = 4096
 POLICIES: dict[str, int] = {
@@ -68,6 +72,25 @@ def default_buckets(text: str) -> dict[str, int]:
             raise UsageError(f"{BUCKETS}: {policy!r} is not a policy", f"use one of {', '.join(POLICIES)}")
         buckets.setdefault(name, POLICIES[policy or "none"])
     return buckets
+
+
+def webhooks(environment: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str]]:
+    """The targets of bucket notifications that are enabled, and the variables that give them.  Raises UsageError."""
+    targets, used = [], []
+    for variable in sorted(environment):
+        found = re.fullmatch(f"{WEBHOOK}ENABLE(_.+)?", variable)
+        if found and environment[variable].lower() in ON:
+            ending = found[1] or ""
+            address, token = f"{WEBHOOK}ENDPOINT{ending}", f"{WEBHOOK}AUTH_TOKEN{ending}"
+            secret = environment.get(token, "").strip().encode(errors="surrogatepass")
+            targets.append(NotifyTarget(environment.get(address, "").strip(), name=ending[1:] or "_", token=secret))
+            try:
+                check_target(targets[-1])
+            except BadRequest:  # its sentence would show the URL, which may hold a password
+                hint = "give an http:// or https:// URL, a token in ASCII, and a name of letters, digits, _ and -"
+                raise UsageError(f"{variable} is on, but {address} or {token} cannot be used", hint) from None
+            used += [name for name in (variable, address, token) if name in environment]
+    return targets, used
 
 
 def notes(environment: Mapping[str, str], used: Collection[str]) -> list[str]:

@@ -29,7 +29,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("status", "commands.status:STATUS", "Show whether the files are safe, and what to do if not."),
         Row("import", "importing:IMPORT", "Move in from MinIO or S3, with versions, settings and users."),
         Row("invite", "serve.invite:INVITE", "Print a line with which one more machine joins."),
-        Row("notify", "commands.notify:NOTIFY", "Call a webhook or run a command when a problem begins and ends."),
+        Row("notify", "commands.notify:NOTIFY", "Call a webhook for problems, or for the changes of a bucket."),
         Row("retire", "serve.retire:RETIRE", "Move everything off a disk or a machine, and forget it."),
     ),
     "store and fetch files": (

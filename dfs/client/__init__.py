@@ -21,6 +21,7 @@ What these are made of:
 - :mod:`~dfs.client.expiry`: edits the rules by which old files are deleted; :mod:`~dfs.client.lifecycle` reads S3's;
 - :mod:`~dfs.client.cors`: which web pages may use a bucket;
 - :mod:`~dfs.client.watch`: follows the changes of a folder;
+- :mod:`~dfs.client.event_rules`: the rules of bucket notifications; :mod:`~dfs.client.events` sends the events;
 - :mod:`~dfs.client.s3_metadata`: the headers of an S3 object as properties, and back;
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
   :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;
@@ -36,7 +37,7 @@ classes.
 
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.cors import OPEN_CORS, CorsRule
-from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Locking, Retention, Schedule, Source
+from dfs.protocol.messages import EventRule, ExpiryFilter, ExpiryRule, Locking, Retention, Schedule, Source
 from dfs.protocol.values import Lock, LockMode, OwnProperty, Properties, Provenance
 
 __all__ = [
@@ -44,6 +45,7 @@ __all__ = [
     "Client",
     "ClientOptions",
     "CorsRule",
+    "EventRule",
     "ExpiryFilter",
     "ExpiryRule",
     "Lock",

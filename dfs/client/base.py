@@ -598,7 +598,7 @@ class BaseClient:
 
     @property
     def notify(self) -> Notify:
-        """The webhooks and commands that are notified of problems."""
+        """The webhooks and commands that are notified of problems, and bucket notifications."""
         return Notify(self._context)
 
     @property

@@ -400,12 +400,13 @@ class History:
 
     # ---- the feed
 
-    async def changes(self, folder: str, after: int | None = None) -> m.ChangePage:
+    async def changes(self, folder: str, after: int | None = None, *, properties: bool = False) -> m.ChangePage:
         """The next changes in a top folder after a stamp.  Without one it gives only the present ``position``.
 
+        :param properties: give those of the files that still have their names, except for tags.
         :raises HistoryGone: the feed keeps seven days or 200,000 changes, and some after that stamp are gone.
         """
-        return await self._context.ask(m.ListChanges(under(folder), after), m.ChangePage)
+        return await self._context.ask(m.ListChanges(under(folder), after, properties), m.ChangePage)
 
     async def _change(self, request: Callable[..., object], answer: type[Answer], folder: str, *fields: Any) -> Answer:
         check_name(folder)

@@ -12,7 +12,8 @@ from dfs.client.folders import under
 from dfs.client.history import History
 from dfs.protocol.errors import BadRequest, HistoryGone
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.history import ChangeKind
+from dfs.protocol.messages.history import Cause, ChangeKind, ChangePage
+from dfs.protocol.values import Properties
 
 POLL = 0.5
 """Seconds between two questions while nothing changes."""
@@ -31,6 +32,8 @@ class FileEvent:
     :ivar etag: "" unless the file came through S3.
     :ivar stamp: grows with each change.  The changes of one atomic step, such as a rename, share it.
     :ivar position: pass it as ``after`` to continue from here.  Within one step, that repeats the step's events.
+    :ivar cause: tells an upload from a copy or a change of tags, for example.
+    :ivar properties: None, except in bucket notifications.
     """
 
     name: str
@@ -41,6 +44,19 @@ class FileEvent:
     version_id: int
     stamp: int
     position: int
+    cause: Cause = Cause.PLAIN
+    properties: Properties | None = None
+
+
+def events_of(page: ChangePage, prefix: str = "") -> list[FileEvent]:
+    """The changes of a page whose names begin with ``prefix``."""
+    changes, events = [each for each in page.changes if each.name.startswith(prefix)], []
+    for each, following in zip(changes, [*changes[1:], None], strict=False):
+        stamp = each.stamp + page.offset
+        position = stamp - bool(following and following.stamp == each.stamp)
+        what = each.name, each.kind, each.wall_ms, each.size, each.etag, each.version_id
+        events.append(FileEvent(*what, stamp, position, each.cause, each.properties))
+    return events
 
 
 async def batches(
@@ -68,14 +84,7 @@ async def batches(
             page = await history.changes(top, after - offset)
         if after < page.first or page.offset != offset:
             raise HistoryGone(f"the cluster was recovered after the position {after}", "compare the folder anew")
-        changes, after = [each for each in page.changes if each.name.startswith(prefix)], page.position + offset
-        events = []
-        for each, following in zip(changes, [*changes[1:], None], strict=False):
-            stamp = each.stamp + offset
-            position = stamp - bool(following and following.stamp == each.stamp)
-            events.append(
-                FileEvent(each.name, each.kind, each.wall_ms, each.size, each.etag, each.version_id, stamp, position)
-            )
+        events, after = events_of(page, prefix), page.position + offset
         if page.changes or not follow or told is None or after - told >= QUIET_STAMPS:
             yield events, (told := after)
         if not page.more:

@@ -73,6 +73,7 @@ class Services:
     The shared parts of a gateway.
 
     :ivar observers: each hears of every request after its last byte.
+    :ivar listeners: how many clients listen to the events of buckets.
     """
 
     http: HttpServer
@@ -82,6 +83,7 @@ class Services:
         self.memory = Memory(runtime.reactor, config.memory, ledger)
         self.ledger = self.memory.ledger
         self.observers: list[Callable[[Exchange], None]] = []
+        self.listeners = 0
         self._client: Client | None = None
         self.login = config.login
         self._next_check = 0.0

@@ -13,6 +13,7 @@ The production code runs unmodified; only what it is given (clock, network, disk
     scenarios/   scripted scenarios, by the line of doc/failures.md that they show
     serve/       machines that run `dfs serve`, with drives that fail, return and are replaced
     mirror/      two clusters and a mirror between them, with wrong clocks
+    events       bucket notifications, with gateways that are killed and a receiver that fails
     runs/        run many seeds, report them, find the first failure, shrink a failing run
     consensus/   the Raft core alone, in a simulation of its own that is a thousand times as fast
 

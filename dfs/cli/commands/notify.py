@@ -1,35 +1,41 @@
-"""`dfs notify`: who is told when a problem begins and when it ends."""
+"""`dfs notify`: who is told when a problem begins and when it ends, and who of the events of buckets."""
 
 from __future__ import annotations
 
 import argparse
+import sys
 
+from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.notify import NO_SENDER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
-from dfs.protocol.messages import Notifications
+from dfs.client.event_rules import WORDS, arn_of, events_from_words, words_of
+from dfs.protocol.messages import EventRule, Notifications, NotifyTarget
 
 ADD_ONE = "add one with `dfs notify add URL`"
 
 
 async def add(client: Client, options: argparse.Namespace) -> int:
     target = options.url or options.run or options.heartbeat or ""
+    kind = {"command": options.run is not None, "heartbeat": options.heartbeat is not None}
     try:
-        await client.notify.add(target, command=options.run is not None, heartbeat=options.heartbeat is not None)
+        await client.notify.add(target, **kind, name=options.name or "", token=options.token or "")
     except BadRequest as error:
         raise UsageError(error.message, error.hint or "see dfs notify add --help") from error
     _show(await client.notify.list(), options)
-    if not options.json:
+    if options.name and not options.json:
+        print(f"`dfs notify events BUCKET --to {options.name}` sends it events; for S3 it is {arn_of(options.name)}")
+    elif not options.json:
         print("`dfs notify test` sends a test")
     return 0
 
 
 async def remove(client: Client, options: argparse.Namespace) -> int:
     for number, delivery in enumerate((await client.notify.list()).deliveries, 1):
-        if options.target in (str(number), delivery.target.text):
+        if options.target in (str(number), delivery.target.text, delivery.target.name or None):
             await client.notify.remove(delivery.target)
             return await list_targets(client, options)
     raise CommandFailed(f"there is no target {options.target!r}", "`dfs notify list` shows them with their numbers", 3)
@@ -48,12 +54,34 @@ async def send_test(client: Client, options: argparse.Namespace) -> int:
     return 1 if any(each.failure for each in found.deliveries) else 0
 
 
+async def events(client: Client, options: argparse.Namespace) -> int:
+    rules = former = await client.notify.rules(options.bucket)
+    if options.off:
+        rules = tuple(rule for rule in rules if options.to not in (None, rule.target))
+    elif options.to is not None:
+        wanted = events_from_words((options.on or "put,delete").split(","))
+        rules = (*rules, EventRule(options.to, wanted, options.prefix or "", options.suffix or ""))
+    if rules != former:
+        await client.notify.set_rules(options.bucket, rules)
+        rules = await client.notify.rules(options.bucket)
+    if options.json:
+        shown = [{"target": r.target, "events": r.events, "prefix": r.prefix, "suffix": r.suffix} for r in rules]
+        print_json({"bucket": options.bucket.removesuffix("/"), "rules": shown})
+    elif rules:
+        rows = [(rule.target, ",".join(words_of(rule)), f"{rule.prefix}*{rule.suffix}") for rule in rules]
+        print(table([("target", "events", "keys"), *(tuple(map(printable, row)) for row in rows)]))
+    else:
+        print(f"no target gets the events of {printable(options.bucket)}; --to NAME adds a rule")
+    return 0
+
+
 def _show(found: Notifications, options: argparse.Namespace, success: str = "no failure") -> None:
     targets = [
         {
             "number": number,
             "kind": each.target.kind,
             "target": each.target.text,
+            "name": each.target.name or None,
             "failure": each.failure or None,
         }
         for number, each in enumerate(found.deliveries, 1)
@@ -64,15 +92,19 @@ def _show(found: Notifications, options: argparse.Namespace, success: str = "no 
         print(f"nobody is notified of problems; {ADD_ONE}")
     else:
         rows = [
-            (str(each["number"]), str(each["kind"]), printable(str(each["target"])), _state(each["failure"], success))
-            for each in targets
+            (str(number), each.target.kind, printable(_shown(each.target)), _state(each.failure, success))
+            for number, each in enumerate(found.deliveries, 1)
         ]
         print(table([("", "kind", "target", "last attempt"), *rows]))
         print(f"sent by the gateway {found.sender}" if found.sender else NO_SENDER)
 
 
-def _state(failure: object, success: str) -> str:
-    return f"FAILED: {printable(str(failure))}" if failure else success
+def _shown(target: NotifyTarget) -> str:
+    return f"{target.name}: {target.text}" if target.name else target.text
+
+
+def _state(failure: str, success: str) -> str:
+    return f"FAILED: {printable(failure)}" if failure else success
 
 
 def _add_flags(parser: Parser) -> None:
@@ -89,14 +121,51 @@ def _add_flags(parser: Parser) -> None:
         metavar="URL",
         help="call this URL every minute while all is well, for a service such as healthchecks",
     )
+    parser.add_argument("--name", help="the URL gets no problems, but the events of the buckets whose rules name it so")
+    parser.add_argument("--token", help="the bearer token for those events; - reads it from stdin")
+
+
+def _read_token(options: argparse.Namespace) -> None:
+    if options.name == "":
+        raise UsageError("--name needs a name", "see dfs notify add --help")
+    if options.token == "-":
+        options.token = sys.stdin.readline().strip()
+
+
+def _events_flags(parser: Parser) -> None:
+    parser.epilog = """examples:
+  dfs notify events photos                            show the rules
+  dfs notify events photos --to app --suffix .jpg     add one"""
+    parser.add_argument("bucket", type=flags.prefix, help="a top folder")
+    parser.add_argument("--to", metavar="NAME", help="add a rule for the target of this name")
+    parser.add_argument("--on", metavar="EVENTS", help=f"of {','.join(WORDS)}, or S3's names (default: put,delete)")
+    parser.add_argument("--prefix", help="only keys that begin so, without the bucket's name")
+    parser.add_argument("--suffix", help="only keys that end so")
+    parser.add_argument("--off", action="store_true", help="remove all rules, or with --to those of that target")
+
+
+def _check_events(options: argparse.Namespace) -> None:
+    if not options.bucket.strip("/") or "/" in options.bucket.removesuffix("/"):
+        raise UsageError("only a top folder has rules", "name that, and the rest with --prefix")
+    if (options.on or options.prefix or options.suffix) and (options.off or options.to is None):
+        raise UsageError("--on, --prefix and --suffix describe a new rule", "use them with --to, and without --off")
 
 
 def _remove_flags(parser: Parser) -> None:
-    parser.add_argument("target", help="its number in `dfs notify list`, or its URL or command")
+    parser.add_argument("target", help="its number in `dfs notify list`, or its name, URL or command")
 
 
 NOTIFY = (
-    Action("add", "Notify a webhook, or run a command, when a problem begins and ends.", Command(add, _add_flags)),
+    Action(
+        "add",
+        "Notify a webhook, or run a command, when a problem begins and ends. With --name, add a target of events.",
+        Command(add, _add_flags, before=_read_token),
+    ),
+    Action(
+        "events",
+        "Show or change which events of a bucket go to which target.",
+        Command(events, _events_flags, check=_check_events),
+    ),
     Action("list", "Show the targets, and whether the last attempt to notify each failed.", Command(list_targets)),
     Action("test", "Send a test to every target. The exit code is 1 if one fails.", Command(send_test)),
     Action("remove", "Stop notifying a target.", Command(remove, _remove_flags)),

@@ -11,9 +11,7 @@ import json
 import os
 import re
 import sys
-from datetime import UTC, datetime
-from typing import Any
-from urllib.parse import quote_plus, urlsplit
+from urllib.parse import urlsplit
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
@@ -22,44 +20,17 @@ from dfs.cli.output import print_error, print_json, printable, show_time
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.client.errors import Unavailable
+from dfs.client.events.documents import s3_record
+from dfs.client.events.sender import FIRST_PAUSE, LONGEST_PAUSE
 from dfs.client.folders import under
 from dfs.client.watch import FileEvent, batches
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
-from dfs.gateway.notify.delivery import post
+from dfs.gateway.notify.delivery import Webhook
 from dfs.protocol.errors import HistoryGone
-from dfs.protocol.messages.history import ChangeKind
+from dfs.protocol.messages.history import Cause, ChangeKind
 from dfs.protocol.security.keys import replace_file
 from dfs.runtime.interfaces import Runtime
-
-FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds between two attempts
-
-
-def s3_event(event: FileEvent) -> dict[str, Any]:
-    """The message that S3 would send, in its version 2.1.  The feed does not know who made a change, nor from where."""
-    bucket, _, key = event.name.partition("/")
-    is_put = event.kind is ChangeKind.PUT
-    described: dict[str, Any] = {"key": quote_plus(key, safe="/"), "sequencer": f"{event.stamp:016X}"}
-    if is_put:
-        described |= {"size": event.size, "eTag": event.etag}
-    time = datetime.fromtimestamp(event.time_ms // 1000, UTC)
-    record = {
-        "eventVersion": "2.1",
-        "eventSource": "aws:s3",
-        "awsRegion": "us-east-1",
-        "eventTime": f"{time:%Y-%m-%dT%H:%M:%S}.{event.time_ms % 1000:03d}Z",
-        "eventName": "ObjectCreated:Put" if is_put else "ObjectRemoved:Delete",
-        "userIdentity": {"principalId": ""},
-        "requestParameters": {"sourceIPAddress": ""},
-        "responseElements": {"x-amz-request-id": "", "x-amz-id-2": ""},
-        "s3": {
-            "s3SchemaVersion": "1.0",
-            "configurationId": "dfs-watch",
-            "bucket": {"name": bucket, "ownerIdentity": {"principalId": ""}, "arn": f"arn:aws:s3:::{bucket}"},
-            "object": described,
-        },
-    }
-    return {"Records": [record]}
 
 
 class PositionFile:
@@ -99,11 +70,12 @@ async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -
         saved = PositionFile(options.position_file, (await client.status()).cluster_id.hex(), folder)
         found = await runtime.threads.run(saved.read)
         after = found if after is None else after
+    webhook = Webhook(options.webhook) if options.webhook else None
     while True:
         try:
             async for events, position in batches(client.history, runtime.reactor, folder, after, not options.once):
                 for event in events:
-                    await (_deliver(event, options, runtime) if options.webhook else _show(event, options, runtime))
+                    await (_deliver(event, webhook, options, runtime) if webhook else _show(event, options, runtime))
                 after = position
                 if saved:
                     await runtime.threads.run(saved.write, position)
@@ -128,14 +100,17 @@ async def _show(event: FileEvent, options: argparse.Namespace, runtime: Runtime)
     await runtime.threads.run(sys.stdout.flush)  # the reader of a pipe may be slow
 
 
-async def _deliver(event: FileEvent, options: argparse.Namespace, runtime: Runtime) -> None:
+async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespace, runtime: Runtime) -> None:
     """The address may hold a secret, so it is never printed."""
     if not event.name.partition("/")[2]:  # the marker of the bucket is not an object
         return
     if event.kind is ChangeKind.ERASED:  # the name has what it had, and a receiver would take the file for deleted
         return
-    delay, told = FIRST_PAUSE, ""
-    while reason := await runtime.threads.run(post, options.webhook, s3_event(event)):
+    if event.cause in (Cause.PROPERTIES, Cause.TAGS, Cause.NO_TAGS):  # a receiver that tags would be called for ever
+        return
+    name = "ObjectCreated:Put" if event.kind is ChangeKind.PUT else "ObjectRemoved:Delete"
+    document, delay, told = {"Records": [s3_record(event, name, "dfs-watch")]}, FIRST_PAUSE, ""
+    while reason := (await runtime.threads.run(webhook.post, [document]))[1]:
         message = f"the webhook did not take the event of {event.name!r}: {reason}"
         if options.once:
             raise CommandFailed(message, "run the same command again when it is back", 5)

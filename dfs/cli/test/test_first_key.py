@@ -58,6 +58,18 @@ class MinioTests(SynchronousTestCase):
         self.assertTrue(note.endswith(f"not used: {minio.BUCKETS}, {minio.PASSWORD}, {minio.USER}"))
         self.assertFalse(from_environment(self.ROOT))
 
+    def test_webhooks(self):
+        """Those that are enabled become targets.  A bad one is refused without showing its URL."""
+        given = {"ENABLE": "on", "ENDPOINT": "http://a/", "ENABLE_OFF": "off", "ENDPOINT_OFF": "http://c/"}
+        given |= {"ENABLE_MY_APP": "on", "ENDPOINT_MY_APP": "http://b/", "AUTH_TOKEN_MY_APP": "t", "QUEUE_DIR": "/q"}
+        given = {minio.WEBHOOK + name: value for name, value in given.items()}
+        first = from_environment(given, True)
+        found = [(each.name, each.text, each.token) for each in first.webhooks]
+        self.assertEqual(found, [("_", "http://a/", b""), ("MY_APP", "http://b/", b"t")])
+        self.assertEqual(len(first.variables), 5)
+        bad = given | {f"{minio.WEBHOOK}ENDPOINT": "me:SECRET@a"}
+        self.assertNotIn("SECRET", str(self.assertRaises(UsageError, from_environment, bad, True)))
+
     def test_older_names(self):
         """MinIO still obeys them, where the newer ones are not set."""
         older = {minio.OLDER_USER: "older", minio.OLDER_PASSWORD: "older secret"}

@@ -123,7 +123,7 @@ async def gather_facts(
         samples=trends.space if trends else (),
         hour=int(runtime.wall_time() // 3600),
         mirrors=look.mirrors or (),
-        notifies_nobody=targets is not None and not targets.deliveries,
+        notifies_nobody=targets is not None and all(each.target.name for each in targets.deliveries),
         replication=replication,
     )
 

@@ -1,13 +1,18 @@
-"""The targets that are notified when a problem begins or ends."""
+"""The targets that are notified of problems or of the events of buckets, and the rules for those events."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from urllib.parse import urlsplit
 
 from dfs.client.concurrency import pause
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, Unavailable
+from dfs.client.event_rules import TARGET_NAME, check_all
+from dfs.client.folders import under
 from dfs.protocol import messages as m
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.notify import MAX_TARGET_LENGTH
 
 TEST_WAIT = 45.0  # seconds: enough for a new sender to take over, and for a target to time out
@@ -18,10 +23,21 @@ def label(target: m.NotifyTarget) -> str:
     """A target's name for logs and alarms.  The rest of a URL or a command may be a secret."""
     if target.is_command:
         return "the command"
+    if target.name:
+        return f"the target {target.name}"
     return f"the {target.kind} at {urlsplit(target.text).netloc.rpartition('@')[2]}"
 
 
-def _check(target: m.NotifyTarget) -> None:
+def check_target(target: m.NotifyTarget) -> None:
+    """Raises BadRequest."""
+    if target.name and not re.fullmatch(TARGET_NAME, target.name):
+        raise BadRequest(f"{target.name!r} cannot be the name of a target", "use up to 64 letters, digits, _ and -")
+    if target.name and (target.is_command or target.is_heartbeat):
+        raise BadRequest("the events of buckets go only to webhooks")
+    if target.token and not target.name:
+        raise BadRequest("only a target with a name takes a token")
+    if len(target.token) > MAX_TARGET_LENGTH or not re.fullmatch(b"[ -~]*", target.token):
+        raise BadRequest(f"a token has up to {MAX_TARGET_LENGTH} printable ASCII characters")
     text = target.text
     if not text.strip() or "\0" in text or len(text.encode(errors="replace")) > MAX_TARGET_LENGTH:
         raise BadRequest(f"a target is a text of 1 to {MAX_TARGET_LENGTH} bytes")
@@ -35,27 +51,33 @@ def _check(target: m.NotifyTarget) -> None:
     except ValueError:
         is_url = False
     if not (is_url and text.isascii() and text.isprintable() and " " not in text):
+        kind = "heartbeat" if target.is_heartbeat else "webhook"
         example = "https://hc-ping.com/my-uuid" if target.is_heartbeat else "https://ntfy.sh/my-topic"
-        raise BadRequest(f"{text!r} is not the URL of a {target.kind}", f"write it as in {example}")
+        raise BadRequest(f"{text!r} is not the URL of a {kind}", f"write it as in {example}")
 
 
 class Notify:
-    """Manage the targets of notifications, as an admin.  Every call may raise DFSError."""
+    """Manage the targets of notifications, as an admin, and the rules of buckets.  Every call may raise DFSError."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    async def add(self, target: str, *, command: bool = False, heartbeat: bool = False) -> None:
+    async def add(
+        self, target: str, *, command: bool = False, heartbeat: bool = False, name: str = "", token: str = ""
+    ) -> None:
         """Notify a webhook's URL from now on, or run a shell command on the gateway's machine.
 
         :param heartbeat: send no notices to the URL, but call it every minute while there is no problem.
+        :param name: send no notices to the URL, but the events of the buckets whose rules have this name.  It takes
+            the place of a target that has the name already.
+        :param token: is sent with those events, as a bearer token.
         """
-        added = m.NotifyTarget(target, command, heartbeat)
-        _check(added)
+        added = m.NotifyTarget(target, command, heartbeat, name, token.encode(errors="surrogatepass"))
+        check_target(added)
         await self._context.mutate(lambda operation: m.ChangeNotifyTarget(operation, added, False), m.Done)
 
     async def remove(self, target: m.NotifyTarget) -> None:
-        """Stop notifying one of the targets that :meth:`list` gives."""
+        """Stop notifying one of the targets that :meth:`list` gives.  It is refused while a rule names that one."""
         await self._context.mutate(lambda operation: m.ChangeNotifyTarget(operation, target, True), m.Done)
 
     async def list(self) -> m.Notifications:
@@ -73,3 +95,33 @@ class Notify:
             await pause(reactor, 0.2)
             found = await self._context.ask(m.GetNotifications(test=not found.test), m.Notifications)  # a new leader
         return found
+
+    # ---- bucket notifications
+
+    async def rules(self, folder: str) -> tuple[m.EventRule, ...]:
+        """The rules by which the events of a top folder go to targets."""
+        try:
+            return (await self.subscriptions(folder)).in_force
+        except UnknownRequest:  # an older leader has none
+            return ()
+
+    async def set_rules(self, folder: str, rules: Sequence[m.EventRule]) -> None:
+        """Replace those rules.  It takes the right ``manage``.  A new rule begins with the next change."""
+        checked = check_all(rules)
+        await self._context.mutate(lambda operation: m.SetEventRules(operation, under(folder), checked), m.Done)
+
+    async def subscriptions(self, folder: str) -> m.Subscriptions:
+        """For gateways: the rules of a top folder, and how far each target has got."""
+        return await self._context.ask(m.GetSubscriptions(under(folder)), m.Subscriptions)
+
+    async def backlog(self, target: str) -> tuple[str, ...]:
+        """For gateways: the top folders with changes that this target has not got."""
+        return (await self._context.ask(m.GetBacklog(target), m.Backlog)).folders
+
+    async def keep_position(self, folder: str, target: str, stamp: int, offset: int) -> None:
+        """For gateways: record that a target has got the events up to a stamp of the feed."""
+        await self._context.ask(m.KeepPosition(folder, target, stamp, offset), m.Done)
+
+    async def keep_feed(self, folder: str) -> None:
+        """For gateways: record the changes of a top folder for ten minutes, even if its feed is off."""
+        await self._context.ask(m.KeepFeed(folder), m.Done)

@@ -61,6 +61,12 @@ ADD_DISK = {
 CHECK_DISK = Advice("Check the disk, or replace it.")
 CURES = {
     ProblemKind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
+    ProblemKind.EVENTS_LATE: Advice(
+        "See why the target does not take them.",
+        "They wait for up to seven days, or 200,000 changes of a bucket.",
+        (("dfs", "notify", "list"),),
+    ),
+    ProblemKind.EVENTS_LOST: Advice("Let the receiver look at the whole bucket once.", "This is shown for a day."),
     ProblemKind.PROVIDER: Advice(
         "Check the provider. If its addresses have changed, run `dfs sso add` again.",
         "Keys, and those who are signed in, are not affected.",

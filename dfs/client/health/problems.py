@@ -305,7 +305,8 @@ class _Finder:
         for (kind, subject), sentence in self._alarms.items():
             if is_forked and kind is Kind.UNKNOWN_REPLICAS:  # they are of the other side
                 continue
-            disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER) else None
+            names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
+            disk = None if names_no_disk else disks.get(subject)
             where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has

@@ -50,13 +50,15 @@ NAMES = {
     Action.GET_REPLICATION: "GetReplicationConfiguration",
     Action.GET_ATTRIBUTES: "GetObjectAttributes",
     Action.GET_VERSION_ATTRIBUTES: "GetObjectVersionAttributes",
+    Action.PUT_NOTIFICATION: "PutBucketNotification",
+    Action.LISTEN: "ListenBucketNotification",
 }
 OF_ACLS = ("s3:getobjectacl", "s3:putobjectacl", "s3:getbucketacl")
 """Only Amazon has these.  To allow them adds nothing, and they cannot be denied."""
 
 _WITHOUT_EFFECT = """
     GetObjectVersionTagging PutObjectVersionTagging DeleteObjectVersionTagging GetObjectAcl PutObjectAcl GetBucketAcl
-    ForceDeleteBucket PutBucketNotification ListenNotification ListenBucketNotification
+    ForceDeleteBucket ListenNotification
     PutReplicationConfiguration ReplicateObject ReplicateDelete ReplicateTags
     GetObjectVersionForReplication ResetBucketReplicationState RestoreObject PutObjectFanOut
 """

@@ -57,6 +57,10 @@ class Call:
     def text(self, key: str) -> str:
         return argument(self.arguments, key, str)
 
+    def optional(self, key: str) -> str:
+        """A text that may be left out."""
+        return self.text(key) if isinstance(self.arguments, dict) and key in self.arguments else ""
+
 
 def argument(document: object, key: str, kind: type[T]) -> T:
     """A field of a JSON request.  Raises HttpError if it is missing or of another type."""

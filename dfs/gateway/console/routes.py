@@ -33,7 +33,7 @@ PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_WAIT = 10.0
 SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
-NAMING = (ProblemKind.MIRROR, ProblemKind.OTHER)  # the problems whose subject may tell of a folder
+NAMING = (ProblemKind.MIRROR, ProblemKind.EVENTS_LOST, ProblemKind.OTHER)  # their subjects may tell of a folder
 TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 HEADERS = {
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none';"
@@ -85,6 +85,8 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST locking": settings.set_locking,
     "POST cors": settings.set_cors,
     "POST expiry": settings.set_expiry,
+    "POST event-rule": settings.add_event_rule,
+    "POST remove-event-rule": settings.remove_event_rule,
     "POST mirror": settings.add_mirror,
     "POST remove-mirror": settings.remove_mirror,
     "POST confirm-deletes": settings.confirm_deletes,

@@ -14,6 +14,7 @@ from attrs import asdict, evolve
 from dfs.client.admin.users import parse_rule, right_names
 from dfs.client.cors import allowing, cors_of, origins_of
 from dfs.client.errors import PermissionDenied
+from dfs.client.event_rules import events_from_words, words_of
 from dfs.client.expiry import (
     describe_filter,
     older_than,
@@ -29,7 +30,7 @@ from dfs.client.history import milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import Right, Rule, Usage
+from dfs.protocol.messages import EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import ExpiryFilter, ExpiryRule, Locking, Schedule, top_folder
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
 from dfs.protocol.redundancy import (
@@ -61,13 +62,9 @@ def _age(call: Call, key: str) -> float:
     return parse_age(text) if text else 0.0
 
 
-def _optional(call: Call, key: str) -> str:
-    return call.text(key) if isinstance(call.arguments, dict) and key in call.arguments else ""
-
-
 def _filter(call: Call) -> ExpiryFilter | None:
     """Tags are separated by commas, which S3 does not allow in them."""
-    tags, *sizes = (_optional(call, key).strip() for key in ("tags", "larger_than", "smaller_than"))
+    tags, *sizes = (call.optional(key).strip() for key in ("tags", "larger_than", "smaller_than"))
     pairs = [parse_tag(each.strip()) for each in tags.split(",")] if tags else []
     return ExpiryFilter.of(pairs, *(parse_size(text) if text else None for text in sizes))
 
@@ -86,6 +83,10 @@ def _rule_documents(rules: Sequence[Rule]) -> list[Document]:
 def _expiry_document(rule: ExpiryRule) -> Document:
     only = describe_filter(rule.filter) if rule.filter else ""
     return asdict(rule) | {"keeps_only_newest": rule.keeps_only_newest, "only": only}
+
+
+def _event_document(rule: EventRule) -> Document:
+    return {"target": rule.target, "events": ",".join(words_of(rule)), "prefix": rule.prefix, "suffix": rule.suffix}
 
 
 def _scheme_of(policy: Policy | None) -> Scheme:
@@ -158,6 +159,7 @@ async def overview(call: Call) -> Document:
         "versioning": settings.versioning.name.lower(),
         "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
         "expiry": expiry,
+        "events": [_event_document(rule) for rule in await fs.notify.rules(folder)],
         "mirrors": [asdict(each) for each in await fs.mirrors.list() if each.folder == folder],
     }
 
@@ -251,7 +253,7 @@ async def set_expiry(call: Call) -> Document | None:
     """
     folder, prefix = _bucket(call), call.text("prefix")
     after, versions_after = _age(call, "after"), _age(call, "versions_after")
-    name, only = _optional(call, "rule"), _filter(call)
+    name, only = call.optional("rule"), _filter(call)
     if name and only:
         raise HttpError(400, "A rule keeps its tags and sizes. Remove it, and add another.")
     former = await call.fs.folders.expiry(folder)
@@ -277,6 +279,23 @@ async def set_cors(call: Call) -> Document | None:
     if origins_of(await call.fs.folders.cors(folder)) is None and not _is_confirmed(call):
         return {"ask": "A program has set rules with their own methods or headers. This replaces all of them."}
     await call.fs.folders.set_cors(folder, rules)
+    return None
+
+
+async def add_event_rule(call: Call) -> None:
+    """Add a rule of bucket notifications, as `dfs notify events --to` does."""
+    folder, events = _bucket(call), events_from_words(call.text("events").replace(",", " ").split())
+    rule = EventRule(call.text("target").strip(), events, call.text("prefix"), call.text("suffix"))
+    await call.fs.notify.set_rules(folder, [*await call.fs.notify.rules(folder), rule])
+
+
+async def remove_event_rule(call: Call) -> Document | None:
+    """The request names the rule by the fields that the page has shown."""
+    folder, given = _bucket(call), {key: call.text(key) for key in ("target", "events", "prefix", "suffix")}
+    if not _is_confirmed(call):
+        return {"ask": "Its events are no longer sent, not even those that still wait for the target."}
+    rules = await call.fs.notify.rules(folder)
+    await call.fs.notify.set_rules(folder, [rule for rule in rules if _event_document(rule) != given])
     return None
 
 

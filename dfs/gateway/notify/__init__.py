@@ -1,11 +1,13 @@
 """Notifications: a gateway tells webhooks and commands when a problem begins and when it ends.
 
+The same gateway posts the events of buckets, with dfs.client.events.
+
 ::
 
     notices     which problems began or ended, from one look at the cluster's Health to the next (pure)
     evidence    whether a problem that is no longer listed is known to have ended (pure)
     all_clears  those that are owed, in a file that outlasts a restart and in messages for the next sender
-    delivery    one notice to one webhook or command, or one heartbeat
+    delivery    one notice to one webhook or command, or one heartbeat; the connection for events
     notifier    the loop: who sends, what waits for which target, tests
 
 A gateway sends because it is outside the metadata servers, and so can also report that none of them answers.  The

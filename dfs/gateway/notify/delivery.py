@@ -1,4 +1,4 @@
-"""One notice to one target.  Everything here blocks, and runs on a thread."""
+"""Notices and events on their way to one target.  Everything here blocks, and runs on a thread."""
 
 from __future__ import annotations
 
@@ -7,20 +7,23 @@ import html
 import json
 import os
 import signal
+import ssl
 import subprocess
 import tempfile
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import SplitResult, unquote, urlsplit
 
 from dfs import __version__
 from dfs.gateway.notify.notices import Notice
 from dfs.protocol.messages import NotifyTarget
 
 TIMEOUT = 10.0
+MAX_ANSWER = 64 << 10  # bytes of an answer that are read to keep the connection
 DISCORD_LENGTH = 2000  # characters; Discord refuses more
 JSON_HEADERS = {"Content-Type": "application/json"}
 TITLES = {"began": "dfs needs attention", "ended": "dfs: a problem has ended", "test": "dfs: test"}
@@ -45,18 +48,67 @@ def document(notice: Notice, cluster: str, gateway: str, now: float) -> dict[str
 def deliver(target: NotifyTarget, fields: dict[str, str]) -> str:
     """
     Send a notice to a target.  Returns why it failed, or "" if the target took it.  A heartbeat is a GET, without the
-    fields.
+    fields.  A target of events is only asked whether it is there, because its program expects nothing but events.
     """
+    if target.name:
+        return _failure(Webhook(target.text, target.token).probe)
     if target.is_command:
         return _failure(partial(_run, target.text, fields))
     if target.is_heartbeat:
         return _failure(partial(_request, target.text, None))
-    return post(target.text, {**fields, **_for_chats(fields)})
+    return _failure(partial(_request, target.text, {**fields, **_for_chats(fields)}))
 
 
-def post(address: str, body: dict[str, Any]) -> str:
-    """Post a JSON document.  Returns why that failed, or an empty string."""
-    return _failure(partial(_request, address, body))
+class Webhook:
+    """A :class:`dfs.client.events.sender.Receiver`.  It keeps its connection from one event to the next.
+
+    :param token: as at MinIO, one with a blank names its own scheme, and any other is a bearer token.
+    """
+
+    def __init__(self, address: str, token: bytes = b"") -> None:
+        self._connection, self._path, self._headers = _prepare(urlsplit(address))
+        if token:
+            self._headers["Authorization"] = token.decode() if b" " in token else f"Bearer {token.decode()}"
+
+    def post(self, documents: Iterable[dict[str, Any]], seconds: float = 0.0) -> tuple[int, str]:
+        end, count = time.monotonic() + seconds, 0
+        for each in documents:
+            if failure := _failure(partial(self._post, json.dumps(each).encode())):
+                self.close()
+                return count, failure
+            count += 1
+            if time.monotonic() >= end:
+                break
+        return count, ""
+
+    def probe(self) -> str:
+        """Any answer to HEAD shows that the receiver runs.  Only these two tell that it would refuse events."""
+        try:
+            self._connection.request("HEAD", self._path, headers=self._headers)
+            response = self._connection.getresponse()
+        finally:
+            self.close()
+        return _outcome(response) if response.status in (401, 403) else ""
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def _post(self, body: bytes) -> str:
+        if self._connection.sock is not None:
+            try:
+                return self._exchange(body)
+            except (ConnectionError, ssl.SSLEOFError):  # the receiver has closed the idle connection
+                self.close()
+        return self._exchange(body)
+
+    def _exchange(self, body: bytes) -> str:
+        self._connection.request("POST", self._path, body, self._headers | JSON_HEADERS)
+        with self._connection.getresponse() as response:
+            if not response.will_close:
+                response.read(MAX_ANSWER)
+            if not response.isclosed():
+                self.close()
+        return _outcome(response)
 
 
 def user_agent(host: str) -> str:
@@ -87,15 +139,19 @@ def _failure(send: Callable[[], str]) -> str:
         return getattr(error, "strerror", None) or f"{type(error).__name__}: {error}"
 
 
-def _request(address: str, body: dict[str, Any] | None) -> str:
-    """POST the body, or GET without one."""
-    url = urlsplit(address)
+def _prepare(url: SplitResult) -> tuple[HTTPConnection, str, dict[str, str]]:
+    """A connection that is not yet open, and the path and the headers of a request."""
     path, headers = (url.path or "/") + (url.query and f"?{url.query}"), {"User-Agent": user_agent(url.hostname or "")}
     if url.username is not None:
         credentials = f"{unquote(url.username)}:{unquote(url.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
     kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
-    connection = kind(url.netloc.rpartition("@")[2], timeout=TIMEOUT)
+    return kind(url.netloc.rpartition("@")[2], timeout=TIMEOUT), path, headers
+
+
+def _request(address: str, body: dict[str, Any] | None) -> str:
+    """POST the body, or GET without one."""
+    connection, path, headers = _prepare(urlsplit(address))
     try:
         if body is None:
             connection.request("GET", path, headers=headers)
@@ -104,6 +160,10 @@ def _request(address: str, body: dict[str, Any] | None) -> str:
         response = connection.getresponse()
     finally:
         connection.close()
+    return _outcome(response)
+
+
+def _outcome(response: HTTPResponse) -> str:
     return "" if 200 <= response.status < 300 else f"it answered {response.status} {response.reason}"
 
 

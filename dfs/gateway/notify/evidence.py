@@ -57,6 +57,8 @@ class Evidence:
         match problem.kind:
             case ProblemKind.NO_LEADER | ProblemKind.MIRROR | ProblemKind.CLOCK | ProblemKind.PROVIDER:
                 return True
+            case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
+                return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True
             case ProblemKind.TOO_FEW_DISKS:

@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from dfs.client.admin.notify import label
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, Unavailable
+from dfs.client.events.sender import Connect, Sender
 from dfs.client.health import Health, Problem, ProblemKind, Tone
 from dfs.client.health.judge import unreachable
 from dfs.client.health.words import sentence_of
@@ -49,7 +50,8 @@ class _Outbox:
 
 
 class Notifier:
-    """Every gateway keeps the targets, but only the one that the leader names as the sender tells of problems.
+    """Every gateway keeps the targets, but only the one that the leader names as the sender tells of problems,
+    and of the events of buckets.
 
     An outage may take the sender with it, so then the remaining members name a gateway that tells of the outage alone.
     That gateway also tells of its end.
@@ -57,6 +59,7 @@ class Notifier:
     The others keep a copy of the all-clears that the sender owes.  They send from it only if they become the sender.
 
     :param deliver: blocks; see :func:`dfs.gateway.notify.delivery.deliver`.
+    :param connect: gives the connection to a target of events.
     """
 
     def __init__(
@@ -64,6 +67,7 @@ class Notifier:
         services: Services,
         all_clears: AllClearFile,
         deliver: Callable[[m.NotifyTarget, dict[str, str]], str] = delivery.deliver,
+        connect: Connect = lambda target: delivery.Webhook(target.text, target.token),
     ) -> None:
         self._all_clears = all_clears
         self._services, self._reactor, self._deliver = services, services.runtime.reactor, deliver
@@ -74,6 +78,7 @@ class Notifier:
         self._problems = Problems()
         self._owed_by_sender: list[Notice] = []  # empty while this gateway is the sender
         self._test = 0
+        self._events = Sender(services.runtime, services.client, connect, self._note_failure)
         self._running: Deferred[None] | None = None
 
     def start(self, name: str) -> None:
@@ -82,6 +87,7 @@ class Notifier:
 
     def stop(self) -> None:
         running, self._running, self._outboxes = self._running, None, {}
+        self._events.serve(())
         if running is not None:
             running.cancel()
 
@@ -105,20 +111,28 @@ class Notifier:
             self._follow_leader(await within(self._services, WAIT, self._poll_leader()))
         except (DFSError, SettingError):  # no leader, which the look below reports
             self._follow_members(await self._poll_members())
-        if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.owed())):
+        for target, outbox in self._outboxes.items():
+            if target.name and outbox.wants_test:
+                self._begin_sending(target, outbox)
+        told = {target: outbox for target, outbox in self._outboxes.items() if not target.name}
+        if not (told and (self._tells_outage or self._is_sender or self._problems.owed())):
             return
         (problems, evidence), now = await self._look(), self._reactor.seconds()
         own = [each for each in problems if (self._tells_outage if each.kind is OUTAGE else self._is_sender)]
         notices = self._problems.look(own, now, evidence)
         is_well = self._is_sender and evidence.is_well
-        for target, outbox in self._outboxes.items():
+        for target, outbox in told.items():
             if target.is_heartbeat:
                 outbox.waiting = deque([BEAT] if is_well else [])
             else:
                 outbox.waiting.extend(notices)
-            if (outbox.wants_test or (outbox.waiting and now >= outbox.not_before)) and not outbox.is_sending:
-                sending = Deferred.fromCoroutine(self._send(target, outbox))
-                _ = sending.addErrback(lambda failure: _log.failure("a notice was not sent", failure))
+            if outbox.wants_test or (outbox.waiting and now >= outbox.not_before):
+                self._begin_sending(target, outbox)
+
+    def _begin_sending(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
+        if not outbox.is_sending:
+            sending = Deferred.fromCoroutine(self._send(target, outbox))
+            _ = sending.addErrback(lambda failure: _log.failure("a notice was not sent", failure))
 
     def _owed(self) -> list[Notice]:
         return [*self._problems.owed(), *self._owed_by_sender]
@@ -147,6 +161,7 @@ class Notifier:
             self._problems.inherit(self._owed_by_sender)
         self._owed_by_sender = [] if self._is_sender else from_shared(answer.owed)
         self._set_targets(answer)
+        self._events.serve([each for each in self._outboxes if each.name and self._is_sender and self._running])
         if not self._is_sender:
             self._problems.keep_only_outage()
             for outbox in self._outboxes.values():
@@ -165,12 +180,12 @@ class Notifier:
 
     def _set_targets(self, answer: m.Notifications) -> None:
         targets = [each.target for each in answer.deliveries]
-        if not targets:
+        if all(target.name for target in targets):
             self._problems = Problems()
-        self._outboxes = {target: self._outboxes.get(target) or self._new_outbox() for target in targets}
+        self._outboxes = {target: self._outboxes.get(target) or self._new_outbox(target) for target in targets}
 
-    def _new_outbox(self) -> _Outbox:
-        return _Outbox(deque(self._problems.told(), MAX_WAITING))
+    def _new_outbox(self, target: m.NotifyTarget) -> _Outbox:
+        return _Outbox(deque(() if target.name else self._problems.told(), MAX_WAITING))
 
     async def _look(self) -> tuple[tuple[Problem, ...], Evidence]:
         """The problems, and what tells whether others have ended."""
@@ -217,10 +232,17 @@ class Notifier:
         runtime = self._services.runtime
         body = delivery.document(notice, self._services.login.cluster.hex(), self._name, runtime.wall_time())
         failure = await runtime.threads.run(self._deliver, target, body)
-        outbox.failure = failure.encode(errors="replace")[:500].decode(errors="ignore")
+        self._note_failure(target, failure)
         if failure:
             outbox.not_before = self._reactor.seconds() + RETRY
-            _log.warn("{target} was not notified: {failure}", target=label(target), failure=failure)
         elif target.is_heartbeat:
             outbox.not_before = self._reactor.seconds() + HEARTBEAT
         return not failure
+
+    def _note_failure(self, target: m.NotifyTarget, failure: str) -> None:
+        """Keep the outcome of the last attempt for `dfs notify list`, and log a failure that is new."""
+        failure = failure.encode(errors="replace")[:500].decode(errors="ignore")
+        if (outbox := self._outboxes.get(target)) and failure != outbox.failure:
+            outbox.failure = failure
+            if failure:
+                _log.warn("{target} was not notified: {failure}", target=label(target), failure=failure)

@@ -16,6 +16,7 @@ from dfs.gateway.s3 import (
     cors,
     deletes,
     encryption,
+    events,
     lifecycle,
     listing,
     locks,
@@ -70,7 +71,9 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
         "GetBucketRequestPayment",
         fixed("RequestPaymentConfiguration", Payer="BucketOwner"),
     ),
-    "GET /bucket?notification": ("GetBucketNotificationConfiguration", fixed("NotificationConfiguration")),
+    "GET /bucket?notification": ("GetBucketNotificationConfiguration", events.get),
+    "PUT /bucket?notification": ("PutBucketNotificationConfiguration", events.put),
+    "GET /bucket?events": ("ListenBucketNotification", events.listen),  # MinIO's, for `mc watch`
     "GET /bucket?logging": ("GetBucketLogging", fixed("BucketLoggingStatus")),
     "GET /bucket?website": ("GetBucketWebsite", website.get),
     "PUT /bucket?website": ("PutBucketWebsite", website.put),
@@ -129,14 +132,14 @@ OF_VERSIONS = {
 }  # fmt: skip
 """The operations that take a versionId."""
 
-EVENTS = {"notification", "events"}  # the second is MinIO's, for `mc watch`
-SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS} | EVENTS
+SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 OF_OBJECTS = {"attributes", "tagging", "acl", "retention", "legal-hold", "uploadId", "torrent", "annotation"}
 """The subresources that S3 has for reading an object.  There any other parameter is a link's own, as against caches."""
 
 MAY_BE_EMPTY = (
     "prefix", "delimiter", "marker", "start-after", "continuation-token", "fetch-owner", "key-marker", "max-",
     "version-id-marker", "upload-id-marker", "part-number-marker", "versionid", "encoding-type", "response-", "x-",
+    "suffix",
 )  # fmt: skip
 """Any other parameter without a value is a subresource: ``DELETE /bucket?metrics`` must not delete the bucket."""
 
@@ -232,7 +235,7 @@ class S3:
         else:
             request.share.trust()
         if operation is None:
-            hint = "; `dfs watch` prints events, or posts them to a webhook" if EVENTS & set(request.query) else ""
+            hint = "; listen to one bucket at a time" if "events" in request.query and not bucket else ""
             raise S3Error("NotImplemented", f"dfs does not support {route}{hint}")
         if sender.signing_key:
             _check_unambiguous(signed)
@@ -282,7 +285,7 @@ def _check_name(bucket: str, key: str) -> None:
 def _check_unambiguous(request: Request) -> None:
     """A signature does not cover the order of parameters, so it cannot tell which of two values counts."""
     for name, value in request.parameters:
-        if value != request.query[name]:
+        if value != request.query[name] and name != "events":  # all of those count
             raise S3Error("InvalidArgument", f"the parameter {name} has several values")
 
 

@@ -22,6 +22,7 @@ WITHOUT_EFFECT = {
     "x-amz-object-ownership": "objects have no owner",
     "x-amz-object-annotation-directive": "objects have no annotations",
     "x-amz-optional-object-attributes": "no object is archived",
+    "x-amz-skip-destination-validation": "a target of events is not called when its rule is set",
     "x-amz-transition-default-minimum-object-size": "rules with transitions are refused",
 }
 COMPOSED = ("x-amz-checksum-", "x-amz-copy-source-if-", "x-amz-metadata-directive", "x-amz-tagging-directive")
@@ -54,7 +55,7 @@ class ModelTests(SynchronousTestCase):
         )
         told = sorted((name, outcome) for outcome, names in rows for name in names.split(", "))
         ours = {name for name, _ in api.OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
-        ours.add("GetBucketNotification")
+        ours |= {"GetBucketNotification", "PutBucketNotification"}
         self.assertEqual(
             told, [(name, "works" if name in ours else "refused") for name in sorted({*ours, *model.operation_names})]
         )
@@ -138,10 +139,10 @@ class HeaderTests(GatewayCase):
         self.assertEqual([self.send("GET", f"/box?{each}=").status for each in ("website", "replication")], [404, 404])
 
     def test_repeated_parameter(self):
-        """It is part of the signature.  `mc watch` is told of `dfs watch`, and two values for one thing are refused."""
+        """It is part of the signature.  Two values for one thing are refused, but a listener has several events."""
         for path, status, words in (
-            ("/box?events=a&events=b&ping=10&prefix=&suffix=", 501, b"dfs watch"),
-            ("/box?events=a&ping=10&prefix=&suffix=.jpg", 501, b"dfs watch"),
+            ("/box?events=a&events=b&ping=10&prefix=&suffix=", 400, b"is not an event"),
+            ("/?events=a&ping=10&prefix=&suffix=.jpg", 501, b"one bucket at a time"),
             ("/box?prefix=k&prefix=k", 200, b"<Key>k</Key>"),
             ("/box?prefix=k&prefix=a", 400, b"prefix has several values"),
         ):
@@ -157,7 +158,7 @@ class HeaderTests(GatewayCase):
             return "&".join(sorted(parts.query.split("&"), key=lambda pair: pair.partition("=")[0]))
 
         self.patch(SigV4Auth, "_canonical_query_string_url", by_name)
-        self.assertIn(b"dfs watch", self.send("GET", "/box?ping=10&events=b&events=a").content)
+        self.assertIn(b"is not an event", self.send("GET", "/box?ping=10&events=b&events=a").content)
 
     def test_maintenance(self):
         """`mc ready --maintenance` is told that no machine may stop, since one of them has the only metadata server."""

@@ -32,6 +32,7 @@ _ONE_OF = _LISTINGS | {
     m.SetExpiry: Action.PUT_LIFECYCLE,
     m.SetVersioning: Action.PUT_VERSIONING,
     m.SetLocking: Action.PUT_LOCKING,
+    m.SetEventRules: Action.PUT_NOTIFICATION,
 }
 _ERASING = (m.EraseVersion, m.EraseOlderVersion, m.PurgeFile)
 _PLAIN = public.REQUESTS | {m.ResumeUpload, m.MarkDeleted, m.RenameFile, m.RenameFolder, m.RemoveFolder, *_ERASING}

@@ -57,6 +57,7 @@ from dfs.metaserver.apply.files import (
     rename,
     settings,
     snapshots,
+    subscriptions,
     trash,
     uploads,
 )
@@ -192,6 +193,9 @@ COMMANDS: dict[int, Row] = {
     185: Row(m.RemoveProvider, 6, providers.remove_provider, CHANGE),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target, CHANGE),
     201: Row(m.RecordSpace, 5, space.record_space),
+    202: Row(m.SetEventRules, 7, subscriptions.set_rules, CHANGE),
+    203: Row(m.KeepPosition, 7, subscriptions.keep_position),
+    204: Row(m.KeepFeed, 7, subscriptions.keep_feed),
     205: Row(c.CopyFiles, 6, names.copy_files),
     210: Row(c.LabelDisks, 6, nodes.label),
     211: Row(m.EraseOlderVersion, 6, trash.erase_older_version, CHANGE),

@@ -19,6 +19,7 @@
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
     mirrors.py             alarms about mirrors
+    subscriptions.py       alarms about bucket notifications
     housekeeping.py        uploads expire, events are recorded
     clock.py               cluster time goes on; the wall time is recorded and checked
 """

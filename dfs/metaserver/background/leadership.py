@@ -30,6 +30,7 @@ from dfs.metaserver.background import (
     node_admin,
     repair,
     space,
+    subscriptions,
     sweep,
     table_changes,
     trims,
@@ -79,6 +80,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "expired files": (10.0, expiry.expire_files),
     "history": (5.0, folders.tend_history),
     "mirrors": (5.0, mirrors.round),
+    "subscriptions": (5.0, subscriptions.round),
     "room": (1.0, space.round),
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, clock.advance_time),
@@ -126,7 +128,7 @@ class Leadership:
         for job in self.leader.periodic.values():
             job.stop()
         kinds = ProblemKind.MIRROR, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
-        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
+        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED, *subscriptions.KINDS):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()

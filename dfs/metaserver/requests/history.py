@@ -48,7 +48,10 @@ class HistoryRequests:
     async def changes(self, request: m.ListChanges, user: m.User) -> m.ChangePage:
         self._leading()
         page = await self._database.read(history.list_changes, request)
-        return evolve(page, changes=tuple(each for each in page.changes if user.may(m.Right.LIST, each.name)))
+        changes = [each for each in page.changes if user.may(m.Right.LIST, each.name)]
+        if request.properties and not (user.admin or user.gateway):
+            changes = [each if user.may(m.Right.READ, each.name) else evolve(each, properties=None) for each in changes]
+        return evolve(page, changes=tuple(changes))
 
     async def change(self, request: m.SetHistory | m.DropHistory | m.DropSnapshot) -> m.Done:
         leader = self._leading()

@@ -1,5 +1,5 @@
 """The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests.
-It also passes the all-clears that the sender owes to the other gateways.
+It also passes the all-clears that the sender owes to the other gateways, and tells it which buckets have events.
 
 While there is no leader, any member names the targets and chooses the gateway that tells of the outage.
 """
@@ -10,13 +10,15 @@ from collections.abc import Callable
 
 from attrs import frozen
 
+from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import schema, subscriptions
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.notify import EVENTS_LEVEL
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
@@ -29,20 +31,22 @@ class _Sender:
     """A gateway, by its last poll."""
 
     poll: m.PollNotifications
-    knows_heartbeats: bool
+    level: int
     polled_at: float
 
     @property
-    def rank(self) -> tuple[bool, bool]:
+    def rank(self) -> tuple[int, bool]:
         """
         The priority of this gateway as the sender.  One that has been sending knows what was told, so it keeps its role
         under a new leader.
         """
-        return self.knows_heartbeats, bool(self.poll.deliveries)
+        return max(HEARTBEAT_LEVEL - 1, min(self.level, EVENTS_LEVEL)), bool(self.poll.deliveries)
 
     def failure(self, target: m.NotifyTarget) -> str:
-        if target.is_heartbeat and not self.knows_heartbeats:
+        if target.is_heartbeat and self.level < HEARTBEAT_LEVEL:
             return f"the gateway {self.poll.gateway} is too old to send heartbeats"
+        if target.name and self.level < EVENTS_LEVEL:
+            return f"the gateway {self.poll.gateway} is too old to send events"
         return next((each.failure for each in self.poll.deliveries if each.target == target), "")
 
 
@@ -55,8 +59,9 @@ class NotifyRequests:
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading
-        self._sender = _Sender(m.PollNotifications("", 0, ()), True, float("-inf"))
+        self._sender = _Sender(m.PollNotifications("", 0, ()), EVENTS_LEVEL, float("-inf"))
         self._test = self._tested = 0
+        self._progress = Cached(services.database, subscriptions.progress)
 
     async def change(self, peer: PeerInfo, request: m.ChangeNotifyTarget) -> m.Done:
         """A command runs on the gateway's machine, so being an admin of the files is not enough to add one."""
@@ -74,6 +79,20 @@ class NotifyRequests:
             self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
         return await self._notifications(peer)
 
+    async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.KeepFeed) -> m.Done:
+        self._leading()
+        return await self._services.database.propose(request, m.Done)
+
+    async def subscriptions(self, request: m.GetSubscriptions) -> m.Subscriptions:
+        self._leading()
+        return await self._services.database.read(subscriptions.of_folder, request.folder)
+
+    async def backlog(self, request: m.GetBacklog) -> m.Backlog:
+        """The sender asks twice a second.  A cluster at rest reads nothing for that."""
+        self._leading()
+        found = await self._progress.look()
+        return m.Backlog(tuple(each.folder for each in found if each.target == request.target and each.waiting))
+
     async def poll(self, peer: PeerInfo, request: m.PollNotifications) -> m.Notifications:
         self._leading()
         return await self._polled(peer, request)
@@ -83,7 +102,7 @@ class NotifyRequests:
 
     async def _polled(self, peer: PeerInfo, poll: m.PollNotifications) -> m.Notifications:
         """The first gateway that polls is the sender until it falls silent, or until a better one polls."""
-        candidate = _Sender(poll, peer.level >= HEARTBEAT_LEVEL, self._services.seconds())
+        candidate = _Sender(poll, peer.level, self._services.seconds())
         if self._sender_name() in (None, poll.gateway) or candidate.rank > self._sender.rank:
             self._sender = candidate
             if poll.tested == self._test:
@@ -95,8 +114,9 @@ class NotifyRequests:
         return self._sender.poll.gateway if is_recent else None
 
     async def _notifications(self, peer: PeerInfo) -> m.Notifications:
-        """An older peer gets no heartbeats.  It would take them for webhooks, and report a problem as a success."""
+        """An older peer gets only the kinds that it knows.  It would take others for webhooks, and post problems."""
         stored = await self._services.database.look(schema.NOTIFY_TARGETS.get) or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
+        targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
         deliveries = tuple(m.Delivery(each, self._sender.failure(each)) for each in targets)
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, self._sender.poll.owed)

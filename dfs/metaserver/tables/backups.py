@@ -22,7 +22,7 @@ _SEEN_BY_USERS = frozenset(
     table.letter
     for table in (
         schema.NAMES, schema.USAGE, schema.FOLDERS, schema.VERSIONS, schema.SNAPSHOTS, schema.ACCESS,
-        schema.NOTIFY_TARGETS,
+        schema.NOTIFY_TARGETS, schema.SUBSCRIPTIONS,
     )
 )  # fmt: skip
 

@@ -24,7 +24,7 @@ from dfs.metaserver.tables.table import Record, Table
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, HistoryGone, NotReady
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES, When, check_name, length_of
+from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES, Properties, When, check_name, length_of, without_tags
 
 MAX_NAMES = 2000  # that one page looks at; it may be empty then
 FEW = 64  # former files of a name that one scan reads
@@ -314,7 +314,7 @@ def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
     """A page never ends between two changes of one stamp.  Raises HistoryGone, BadRequest."""
     folder, after, head = request.folder, request.after, queries.head(store)
     record = schema.FOLDERS.get(store, folder) or FolderRecord()
-    if head is None or not record.settings.history.feed:
+    if head is None or not record.has_feed(head.time_ms):
         raise BadRequest(f"{folder!r} has no feed of changes", hint="an admin turns it on with `dfs history set`")
     page = partial(m.ChangePage, offset=head.position_offset, first=head.first_position)
     if after is None:
@@ -326,6 +326,14 @@ def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
     for _, change in schema.FEED.page(store, MAX_PAGE, folder + "\0", start=(folder, min(after + 1, NEVER))):
         if changes and change.stamp != changes[-1].stamp and (size > PAGE_BYTES or len(changes) >= MAX_PAGE // 2):
             return page(tuple(changes), changes[-1].stamp, True)
+        if request.properties and change.kind is m.ChangeKind.PUT and size <= PAGE_BYTES:
+            change = evolve(change, properties=_properties_after(store, change))
         changes.append(change)
-        size += len(change.name.encode()) + ROW_BYTES + len(change.etag)
+        size += len(change.name.encode()) + ROW_BYTES + len(change.etag) + length_of(change.properties)
     return page(tuple(changes), max(after, present_stamp(head)), False)
+
+
+def _properties_after(store: IKeyValueStore, change: m.Change) -> Properties | None:
+    """Those of the file that a change has left, or None if the name has had another change since."""
+    present = queries.named_file(store, change.name)
+    return without_tags(present[1].properties) if present and present[1].since <= change.stamp else None

@@ -20,7 +20,7 @@ from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBack
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
-from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
+from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
@@ -172,6 +172,7 @@ class FolderRecord:
     :ivar dropped_before: the window holds no file that lost its name up to this stamp.
     :ivar schedule_ms: the cluster time at which a schedule is due next.
     :ivar feed_from: the feed has all changes after this stamp, in ``feed_rows`` rows.
+    :ivar listened_ms: the cluster time until which the feed is on for listeners, whatever the settings say.
     """
 
     settings: FolderSettings = FolderSettings()
@@ -183,6 +184,11 @@ class FolderRecord:
     feed_from: U64 = 0
     feed_rows: U64 = 0
     is_removed: Annotated[bool, Since(6)] = False
+    listened_ms: Annotated[U64, Since(7)] = 0
+
+    def has_feed(self, time_ms: int) -> bool:
+        """Whether changes are recorded at this cluster time."""
+        return self.settings.history.feed or time_ms < self.listened_ms
 
 
 @frozen
@@ -810,6 +816,6 @@ class SpaceRecord:
 
 @record
 class NotifyRecord:
-    """Who is notified of problems."""
+    """Who is notified of problems, and of the events of buckets."""
 
-    targets: Annotated[tuple[NotifyTarget, ...], AtMost(MAX_TARGETS)] = ()
+    targets: Annotated[tuple[NotifyTarget, ...], AtMost(ALL_TARGETS)] = ()

@@ -7,6 +7,7 @@ import struct
 from dfs.metaserver.tables import records as r
 from dfs.metaserver.tables.name_row import NameCodec, NameRow
 from dfs.metaserver.tables.table import Table
+from dfs.protocol.messages.events import Subscriptions
 from dfs.protocol.messages.history import Change
 from dfs.protocol.messages.imports import ImportNote
 from dfs.protocol.messages.mirrors import Mirror
@@ -57,6 +58,7 @@ SNAPSHOTS = Table(b"s", "nQ", r.SnapshotRecord)  # top folder, stamp
 IN_WINDOW = Table(b"w", "nQQ", bytes)  # top folder, until, file id
 IN_SNAPSHOT = Table(b"j", "nQQ", bytes)  # top folder, stamp of the snapshot, file id
 FEED = Table(b"f", "nQn", Change)  # top folder, stamp, name
+SUBSCRIPTIONS = Table(b"e", "n", Subscriptions)  # top folder
 MIRRORS = Table(b"r", "n", Mirror)  # its name
 CLOCKS = Table(b"t", "Q", r.NumberRecord)  # stamp: wall time minus cluster time from then on, in ms
 

@@ -17,8 +17,9 @@ from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
 from dfs.metaserver.tables import raft_snapshot, schema
-from dfs.metaserver.tables.records import AccountRecord, KeyRecord
+from dfs.metaserver.tables.records import AccountRecord, KeyRecord, NotifyRecord
 from dfs.metaserver.test.bench import Bench
+from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
 from dfs.protocol.test.samples import sample
@@ -63,6 +64,20 @@ class StoredBytesTests(SynchronousTestCase):
             "00000000000000000000000000000000000000016b0000000000000001700100016c00016400016f00010001710100016f00"
         )
         self.assertEqual(schema.USERS.codec.decode(bytes.fromhex(golden)), account)
+
+    def test_bucket_notifications(self) -> None:
+        """Their fields follow the bytes of earlier releases."""
+        rule = m.DatedRule(m.EventRule("t", ("e",), "p", "s", "n", "r"), 1, 2)
+        for table_, value, golden in (
+            (schema.SUBSCRIPTIONS, m.Subscriptions((rule,), (m.FeedPosition("t", 3, 4),)),
+             "010001000174000100016500017000017300016e0001720000000000000001000000000000000200"
+             "0100017400000000000000030000000000000004"),
+            (schema.FEED, m.Change(1, "n", m.ChangeKind.PUT, 2, 3, 4, "e", m.Cause.IMPORT),
+             "01000000000000000100016e010000000000000002000000000000000300000000000000040001650700"),
+            (schema.NOTIFY_TARGETS, NotifyRecord((m.NotifyTarget("u", name="t", token=b"k"),)),
+             "010001000175000000017400016b"),
+        ):  # fmt: skip
+            self.assertEqual(table_.codec.decode(bytes.fromhex(golden)), value)
 
     def test_released_log(self) -> None:
         """A log that commit 051896f9 wrote gives the state hash that it gave there, so a mixed cluster agrees."""

@@ -19,7 +19,8 @@
     safety    alarms, the census of chunks, the labels of disks
     metrics   counters of requests; the overview of the console
     trends    used space and traffic over time
-    notify    where notifications of problems go
+    notify    where notifications go
+    events    the rules of bucket notifications, and how far each target has got
     users     users, rights and keys; what gateways ask
     permits   named policies, and the actions that they allow
     sign_on   temporary keys, and OpenID Connect providers
@@ -43,6 +44,7 @@ specification.
 from dfs.protocol.messages.backups import *
 from dfs.protocol.messages.batches import *
 from dfs.protocol.messages.chunks import *
+from dfs.protocol.messages.events import *
 from dfs.protocol.messages.explain import *
 from dfs.protocol.messages.files import *
 from dfs.protocol.messages.folders import *

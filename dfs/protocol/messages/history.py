@@ -15,7 +15,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
 from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
-from dfs.protocol.values import FromElsewhere, Lock, LockMode, Name, Provenance
+from dfs.protocol.values import FromElsewhere, Lock, LockMode, Name, Properties, Provenance
 
 MAX_SNAPSHOTS = 1000  # of one folder
 FEED_MS = 7 * 86_400_000
@@ -287,8 +287,23 @@ class ChangeKind(enum.IntEnum):
     ERASED = 3  # an older version is gone; the name has what it had
 
 
+class Cause(enum.IntEnum):
+    """What led to a change."""
+
+    PLAIN = 0  # an upload, an append, a restore or a delete; and any change before level 7
+    COPY = 1  # also a rename, and a file that is composed of others
+    MULTIPART = 2
+    PROPERTIES = 3  # the file stays
+    TAGS = 4  # the file stays, with other S3 tags
+    NO_TAGS = 5  # the file stays, and has lost its tags
+    MARKER = 6  # a delete that left a delete marker
+    IMPORT = 7  # `dfs import` has brought what happened elsewhere
+
+
 @record
 class Change:
+    """A row of a feed.  ``properties`` are not stored: see ListChanges."""
+
     stamp: U64
     name: Name
     kind: ChangeKind
@@ -296,14 +311,19 @@ class Change:
     version_id: U64
     size: U64
     etag: Annotated[str, Text(255)]
+    cause: Annotated[Cause, Since(7)] = Cause.PLAIN
+    properties: Annotated[Properties | None, Since(7)] = None
 
 
 @record
 class ListChanges:
-    """The changes in a folder after a stamp, or with None from now on.  HistoryGone: the feed lacks some of them."""
+    """The changes in a folder after a stamp, or with None from now on.  HistoryGone: the feed lacks some of them.
+
+    With ``properties``, a file that still has its name comes with those that it has now, except for its tags."""
 
     folder: Name
     after: U64 | None
+    properties: Annotated[bool, Since(7)] = False
 
 
 @record

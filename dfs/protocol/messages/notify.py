@@ -1,18 +1,23 @@
-"""Where notifications of problems go.  The tables keep the targets, and one gateway sends to them."""
+"""Where notifications go.  The tables keep the targets, and one gateway sends to them."""
 
 from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Since, Text
+from dfs.codec.fields import U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
 
-MAX_TARGETS = 8
+MAX_TARGETS = 8  # that are told of problems
+MAX_EVENT_TARGETS = 16
+ALL_TARGETS = MAX_TARGETS + MAX_EVENT_TARGETS
 MAX_TARGET_LENGTH = 2048
 MAX_OWED = 128
+EVENTS_LEVEL = 7  # the feature level that knows bucket notifications
+
+TargetName = Annotated[str, Text(64)]
 
 
 @record
@@ -20,14 +25,20 @@ class NotifyTarget:
     """The URL of a webhook, or a shell command.
 
     :ivar is_heartbeat: the URL gets no notices.  It is called regularly while there is no problem.
+    :ivar name: a URL with a name gets no notices either, but the events of the buckets whose rules name it.
+    :ivar token: is sent with those events as a bearer token.
     """
 
     text: Annotated[str, Text(MAX_TARGET_LENGTH)]
     is_command: bool = False
     is_heartbeat: Annotated[bool, Since(6)] = False
+    name: Annotated[TargetName, Since(7)] = ""
+    token: Annotated[bytes, Blob(MAX_TARGET_LENGTH), Since(7)] = b""
 
     @property
     def kind(self) -> str:
+        if self.name:
+            return "events"
         return "command" if self.is_command else "heartbeat" if self.is_heartbeat else "webhook"
 
 
@@ -50,7 +61,7 @@ class AllClear:
 
 @record
 class ChangeNotifyTarget:
-    """Add a target, or remove it."""
+    """Add a target, or remove it.  One with a name stands for the target that has this name."""
 
     operation: Operation
     target: NotifyTarget
@@ -75,7 +86,7 @@ class PollNotifications:
 
     gateway: NodeName
     tested: U64
-    deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+    deliveries: Annotated[tuple[Delivery, ...], AtMost(ALL_TARGETS)]
     owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(6)] = ()
 
 
@@ -93,7 +104,7 @@ class Notifications:
     :ivar owed: what the sender owed at its last poll, for the gateway that may take over.
     """
 
-    deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+    deliveries: Annotated[tuple[Delivery, ...], AtMost(ALL_TARGETS)]
     sender: NodeName | None
     test: U64
     tested: U64

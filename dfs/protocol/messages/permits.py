@@ -73,6 +73,8 @@ class Action(enum.IntFlag):
     GET_ATTRIBUTES = 1 << 39  # beside GET, like the next
     GET_VERSION_ATTRIBUTES = 1 << 40
     STAT = 1 << 41  # a file's size and properties.  Any right has it, but of S3's actions only GetObject
+    PUT_NOTIFICATION = 1 << 42
+    LISTEN = 1 << 43  # beside LIST
 
 
 def _actions(names: str) -> int:
@@ -83,7 +85,7 @@ ALL_ACTIONS = sum(action.value for action in Action)
 ATTRIBUTES = _actions("GET_ATTRIBUTES GET_VERSION_ATTRIBUTES")
 ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | Action.STAT.value
 LISTINGS = _actions("LIST LIST_VERSIONS LIST_UPLOADS")
-MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC")
+MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC PUT_NOTIFICATION")
 _OF_ANY_RIGHT = _actions(
     "GET_TAGS GET_RETENTION GET_HOLD SEE_BUCKET GET_VERSIONING GET_LOCKING GET_PUBLIC GET_BUCKET_TAGS GET_CORS "
     "GET_ENCRYPTION GET_PUBLIC_STATUS GET_NOTIFICATION GET_REPLICATION STAT"
@@ -95,7 +97,7 @@ _OF_WRITE = _actions(
 _OF_RIGHTS = {
     1: _OF_ANY_RIGHT | Action.GET.value | ATTRIBUTES,
     2: _OF_ANY_RIGHT | _OF_WRITE,
-    4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE"),
+    4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE LISTEN"),
     8: _OF_ANY_RIGHT | _actions("DELETE ERASE DELETE_BUCKET GET_LIFECYCLE PUT_LIFECYCLE"),
     16: MANAGING - Action.PUT_HOLD.value,
     16 | 2: Action.PUT_HOLD.value,  # it also takes a hold off

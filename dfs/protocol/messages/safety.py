@@ -62,6 +62,8 @@ class ProblemKind(enum.StrEnum):
     TOO_OLD = "too-old"  # the server; of a problem, none
     GATEWAY = "gateway"  # its name
     MIRROR = "mirror"  # its name
+    EVENTS_LATE = "events-late"  # the name of the target
+    EVENTS_LOST = "events-lost"  # the top folder
     PROVIDER = "provider"  # the name of the OpenID Connect provider
     OTHER = "other"  # an alarm of a newer release
 

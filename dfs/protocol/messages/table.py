@@ -232,6 +232,12 @@ REQUESTS: dict[int, Entry] = {
     0x7F: _client(m.GetNotifications, m.Notifications, Rights(rank=Rank.ADMIN, login=True)),
     0x3B: _client(m.PollNotifications, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     0x3F: _client(m.PollWithoutLeader, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
+    # bucket notifications
+    0x270: _client(m.SetEventRules, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
+    0x271: _client(m.GetSubscriptions, m.Subscriptions, needs(lambda r: [(ANY, Below(r.folder))])),
+    0x272: _client(m.GetBacklog, m.Backlog, Rights(rank=Rank.GATEWAY, login=True)),
+    0x273: _client(m.KeepPosition, m.Done, Rights(rank=Rank.GATEWAY, login=True)),
+    0x274: _client(m.KeepFeed, m.Done, changes(lambda r: [(LIST, Below(r.folder))])),
     # backups of the metadata
     0x9C: _client(m.GetBackups, m.Backups, ADMIN_READ),
     0x9D: _client(m.OpenTables, m.TablesOpened, KEY_CHANGE),
@@ -400,6 +406,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x1C8: m.LineageReport,
     0x1D0: m.FilesStored,
     0x1D1: m.ReplicaPlace,
+    0x1E0: m.Subscriptions,
+    0x1E1: m.Backlog,
     0x260: m.ImportNotePage,
 }
 

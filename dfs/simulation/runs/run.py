@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 from twisted.logger import ILogObserver, globalLogBeginner
 from zope.interface import provider
 
+from dfs.simulation import events
 from dfs.simulation.mirror import hunt as mirror
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.scenario import run_scenario
@@ -25,7 +26,7 @@ from dfs.simulation.workload.workload import run_plan
 Say = Callable[[str], None]
 
 NO_FAULT = "none"
-HUNTS = {"serve": serve.run_hunt, "mirror": mirror.run_hunt}
+HUNTS = {"serve": serve.run_hunt, "mirror": mirror.run_hunt, "events": events.run_hunt}
 """The focuses that draw events of their own, and have no plan."""
 FOCUSES = (*FOCUS, *HUNTS)
 

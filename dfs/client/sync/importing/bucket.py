@@ -194,6 +194,8 @@ class BucketImport:
         for kind in settings.OPTIONAL:
             setting = kind(self._route.bucket, self._client, self._left_out)
             try:
+                if self._options.move and isinstance(setting, settings.NotificationSetting):
+                    self.echoes += ["notifications of deletes"] * await setting.tells_of_deletes()
                 self._wanted.append((setting, await setting.there()))
             except PermissionDenied:
                 self._left_out(f"{setting.name}, which these keys may not read")
@@ -204,7 +206,7 @@ class BucketImport:
         for other in (each for each in SETTINGS if each.title in settings.NEAREST):
             async for title in settings_of(self._route.bucket, [other]):
                 self._left_out(f"{title}; {settings.NEAREST[other.title]}")
-                self.echoes += [other.title] if other.title in ("replication", "notifications") else []
+                self.echoes += [other.title] if other.title == "replication" else []
 
     async def _check_own_settings(self, public: tuple[Rule, ...]) -> None:
         """A folder that was here before the first import must neither publish nor drop what arrives."""

@@ -170,7 +170,8 @@ class _Import:
         for bucket in buckets:
             if bucket.echoes:
                 message = f"{bucket.name} has {' and '.join(bucket.echoes)}, so others would follow the move's erasing"
-                raise UsageError(message, "remove those rules first, with `mc replicate rm` or `mc event rm`")
+                hint = "remove those rules first, with `mc replicate rm` or `mc event rm`; add events in dfs afterwards"
+                raise UsageError(message, hint)
             if bucket.scheme.parity < drives.scheme.parity:
                 message = f"MinIO survives more lost disks than {bucket.name} would in dfs, which has {bucket.scheme}"
                 raise UsageError(message, f"give dfs all the disks, and see `dfs redundancy {drives.scheme.word}`")

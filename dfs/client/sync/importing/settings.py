@@ -14,6 +14,7 @@ from xml.etree.ElementTree import Element
 
 from attrs import evolve, frozen
 
+from dfs.client import event_rules
 from dfs.client.admin.users import show_rule
 from dfs.client.base import BaseClient
 from dfs.client.cors import ELEMENTS, OPEN_CORS, CorsRule
@@ -25,7 +26,8 @@ from dfs.client.lifecycle import DAY_MS, rule_from_xml
 from dfs.client.s3_metadata import DROPS_SLASHES
 from dfs.client.sync.bucket import UNSUPPORTED, Bucket
 from dfs.client.sync.importing.listing import MODES, BadAnswer, parse_xml
-from dfs.protocol.messages import ExpiryRule, FolderSettings, Locking, Rule, Versioning
+from dfs.protocol.messages import EventRule, ExpiryRule, FolderSettings, Locking, Rule, Versioning
+from dfs.protocol.messages.events import MAX_EVENT_RULES
 from dfs.protocol.messages.folders import MAX_RULES
 from dfs.protocol.messages.public import PublicPolicy, merged
 from dfs.runtime.units import format_size
@@ -284,14 +286,47 @@ class SlashSetting(Setting[bool]):
         return "the key /a means a, as at MinIO"
 
 
+class NotificationSetting(Setting[tuple[EventRule, ...]]):
+    """The rules whose webhooks dfs has under the same names.  The source does not give out their tokens."""
+
+    name, is_late = "notifications", True
+
+    async def there(self) -> tuple[EventRule, ...] | None:
+        rules = []
+        for number, element in enumerate(await self._xml("notification"), 1):
+            try:
+                rules.append(event_rules.rule_from_xml(element))
+            except BadRequest as error:
+                self.left_out(f"the notification rule {element.findtext('Id') or number}: {error.message}")
+        known = {each.target.name for each in (await self.client.notify.list()).deliveries} if rules else set()
+        for name in sorted({rule.target for rule in rules} - known):
+            self.left_out(f"the notifications to {name}; type `dfs notify add URL --name {name}`, and import again")
+        rules = list(dict.fromkeys(rule for rule in rules if rule.target in known))
+        if len(rules) > MAX_EVENT_RULES:
+            self.left_out(f"all notification rules but the first {MAX_EVENT_RULES}")
+        return tuple(rules[:MAX_EVENT_RULES]) or None
+
+    async def tells_of_deletes(self) -> bool:
+        """Whether any rule at the source does, also one that is left out."""
+        return any("ObjectRemoved" in (each.text or "") for each in (await self._xml("notification")).iter("Event"))
+
+    async def here(self) -> tuple[EventRule, ...] | None:
+        return await self.client.notify.rules(self.folder) or None
+
+    async def set(self, value: tuple[EventRule, ...] | None) -> None:
+        await self.client.notify.set_rules(self.folder, value or ())
+
+    def describe(self, value: tuple[EventRule, ...]) -> str:
+        return f"{count(len(value), 'rule')} for {', '.join(sorted({rule.target for rule in value}))}"
+
+
 OPTIONAL: tuple[type[Setting[Any]], ...] = (
-    PolicySetting, CorsSetting, SlashSetting, TagSetting, LifecycleSetting, QuotaSetting,
+    PolicySetting, CorsSetting, SlashSetting, TagSetting, LifecycleSetting, QuotaSetting, NotificationSetting,
 )  # fmt: skip
 
 NEAREST = {
     "ACL": "`dfs public` and `dfs user` give rights",
     "encryption": "a disk key encrypts all buckets (`dfs serve --disk-key-file`)",
-    "notifications": "`dfs watch` calls a webhook",
     "replication": "`dfs mirror` keeps a copy in another place",
     "website": "`dfs public` serves files to everyone",
     "access logging": "DFS_AUDIT=all logs each request",

@@ -1,6 +1,7 @@
-"""Who is told of problems, as with `dfs notify`.  The cluster refuses whoever is no admin.
+"""Who is told of problems and of the events of buckets, as with `dfs notify`.
 
-The console adds no command, because that would turn a browser session into a shell on the gateway's machine.
+The cluster refuses whoever is no admin.  The console adds no command, because that would turn a browser session into
+a shell on the gateway's machine.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ def _document(found: Notifications) -> Document:
             "target": each.target.text,
             "is_command": each.target.is_command,
             "is_heartbeat": each.target.is_heartbeat,
+            "name": each.target.name,
             "failure": each.failure,
         }
         for each in found.deliveries
@@ -33,12 +35,13 @@ async def targets(call: Call) -> Document:
 
 
 async def add(call: Call) -> None:
-    await call.fs.notify.add(call.text("url").strip(), heartbeat=_is_heartbeat(call))
+    name, token = call.optional("name").strip(), call.optional("token").strip()
+    await call.fs.notify.add(call.text("url").strip(), heartbeat=_is_heartbeat(call), name=name, token=token)
 
 
 async def remove(call: Call) -> None:
-    is_command = argument(call.arguments, "is_command", bool)
-    await call.fs.notify.remove(NotifyTarget(call.text("target"), is_command, _is_heartbeat(call)))
+    is_command, name = argument(call.arguments, "is_command", bool), call.optional("name")
+    await call.fs.notify.remove(NotifyTarget(call.text("target"), is_command, _is_heartbeat(call), name))
 
 
 async def send_test(call: Call) -> Document:

@@ -1,4 +1,4 @@
-// Who is told when a problem begins and ends. For admins; `dfs notify` does the same.
+// Who is told when a problem begins and ends, and of the events of buckets. For admins; `dfs notify` does the same.
 
 import { get, post } from "./api.js";
 import { button, copyable, count, dialog, field, fill, form, h, named } from "./ui.js";
@@ -25,7 +25,8 @@ function page({ targets }, wasTested, actions) {
 function headline(targets) {
   const failing = targets.filter((each) => each.failure).length, all = count(targets.length, "target");
   if (failing) return `${failing} of ${all} could not be notified.`;
-  return targets.length ? `Problems are reported to ${all}.` : "Nobody is told of problems.";
+  const told = targets.filter((each) => !each.name).length;
+  return told ? `Problems are reported to ${count(told, "target")}.` : "Nobody is told of problems.";
 }
 
 function targetList(targets, wasTested, { remove, test }) {
@@ -33,13 +34,14 @@ function targetList(targets, wasTested, { remove, test }) {
   return h("section.stack", {}, h("h2", {}, "Targets"), form(list, "Send a test", test));
 }
 
-function row({ target, is_command, is_heartbeat, failure }, wasTested, remove) {
+function row({ target, is_command, is_heartbeat, name, failure }, wasTested, remove) {
   const confirm = () => dialog("Stop notifying this target?", h("p", {}, named(target)), "Remove",
-    () => remove({ target, is_command, is_heartbeat }));
+    () => remove({ target, is_command, is_heartbeat, name }));
   const outcome = failure ? h("p.error", {}, `The last attempt failed: ${failure}`)
-    : h("p.soft", {}, is_command ? "A command" : is_heartbeat ? "A heartbeat" : "A webhook",
-      wasTested && ". The test was delivered.");
-  return h("li", {}, h("div.row", {}, h("code.grow", {}, named(target)), button("Remove", confirm, "bare")), outcome);
+    : h("p.soft", {}, is_command ? "A command" : is_heartbeat ? "A heartbeat" : name ? "A target of events" : "A webhook",
+      wasTested && (name ? ". It answers." : ". The test was delivered."));
+  return h("li", {}, h("div.row", {}, h("code.grow", {}, name && `${name}: `, named(target)),
+    button("Remove", confirm, "bare")), outcome);
 }
 
 function addForm(add) {
@@ -53,6 +55,12 @@ function addForm(add) {
     form([h("p.soft", {}, "A machine that is off sends nothing. dfs calls this URL every minute while all is well, "
       + "and a service such as healthchecks warns you when the calls stop."), heartbeat],
       "Start the heartbeat", (values) => add({ ...values, is_heartbeat: true })),
+    h("h2", {}, "Add a target for the events of buckets"),
+    form([h("p.soft", {}, "It is told of new and deleted files. The settings of a bucket choose which."),
+      field("Name of the target", { name: "name", required: true }),
+      field("URL of the target", { name: "url", required: true, placeholder: "http://app:8080/events" }),
+      field("Bearer token (optional)", { name: "token", type: "password", autocomplete: "off" })],
+      "Add the target", add),
     h("h2", {}, "Add a command"),
     h("p.soft", {}, "To send mail or run another command, type this on a server:"),
     copyable("dfs notify add --command 'mail -s \"$DFS_NOTICE_TITLE\" me@example.org'"));

@@ -9,7 +9,7 @@ import {
   unitOf,
 } from "./ui.js";
 
-const SECTIONS = [access, cors, redundancy, history, snapshots, versioning, locks, quota, expiry, mirrors];
+const SECTIONS = [access, cors, redundancy, history, snapshots, versioning, locks, quota, expiry, events, mirrors];
 const WHO = {
   admin: "Ask an admin to change this.",
   manage: "Ask an admin to change this, or for the right manage.",
@@ -295,6 +295,29 @@ function editExpiry(bucket, rule) {
     if (!body.after && !body.versions_after) throw new Error("Enter an age above 0.");
     return change(bucket, "expiry", body, "Delete old files now?", "Delete them");
   });
+}
+
+function events(bucket) {
+  const kind = (name, checked, label) => option({ type: "checkbox", name, checked }, label);
+  const add = () => dialog("Send events to a webhook", [
+    field("Name of the target", { name: "target", required: true }),
+    note("An admin adds targets on the page Notifications."),
+    h("fieldset", {}, h("legend.unseen", {}, "Events"),
+      kind("put", true, "New files"), kind("delete", true, "Deletes"), kind("tag", false, "Changes of tags")),
+    field("Only names that begin with (optional)", { name: "prefix", dir: "auto" }),
+    field("Only names that end with (optional)", { name: "suffix", dir: "auto" }),
+  ], "Add", ({ target, prefix, suffix, ...kinds }) =>
+    change(bucket, "event-rule", { target, prefix, suffix, events: Object.keys(kinds).join() }));
+  const rules = bucket.events.map((rule) => h("p.row", {},
+    h("span", {}, named(rule.target), ` gets ${rule.events.replaceAll(",", ", ")} of `,
+      rule.prefix || rule.suffix ? named(`${rule.prefix}*${rule.suffix}`) : "all files", "."),
+    bucket.may.manage &&
+      button("Remove", () => change(bucket, "remove-event-rule", rule, "Remove the rule?", "Remove"), "bare")));
+  return {
+    title: "Events", right: "manage",
+    content: rules.length ? rules : value("No webhook is told of changes."),
+    actions: button("Send events", add),
+  };
 }
 
 function mirrors(bucket) {

@@ -6,8 +6,8 @@ from threading import Thread
 
 
 class Receiver(HTTPServer):
-    def __init__(self, case, host="127.0.0.1"):
-        super().__init__((host, 0), _Handler)
+    def __init__(self, case, host="127.0.0.1", handler=None):
+        super().__init__((host, 0), handler or _Handler)
         self.status, self.calls, self.heartbeats = 200, [], []
         self.address = f"{host}:{self.server_port}"
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
@@ -18,11 +18,21 @@ class Receiver(HTTPServer):
         return [body["message"] for _, _, body in self.calls if body["event"] == event]
 
 
+class KeepingReceiver(Receiver):
+    """It keeps a connection for so many requests, and then closes it without a word."""
+
+    def __init__(self, case, each):
+        self.each, self.connections = each, 0
+        super().__init__(case, handler=_KeepingHandler)
+
+
 class _Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.heartbeats.append(self.path)
         self.send_response(self.server.status)
         self.end_headers()
+
+    do_HEAD = do_GET
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -33,3 +43,17 @@ class _Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *arguments):
         """Nothing goes to stderr."""
+
+
+class _KeepingHandler(_Handler):
+    protocol_version = "HTTP/1.1"
+
+    def handle(self):
+        self.server.connections += 1
+        for _ in range(self.server.each):
+            self.handle_one_request()
+
+    def end_headers(self):
+        self.send_header("Transfer-Encoding", "chunked")
+        super().end_headers()
+        self.wfile.write(b"2\r\nok\r\n0\r\n\r\n")

@@ -11,7 +11,7 @@ from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, serv
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
-from dfs.gateway.notify.test.receiver import Receiver
+from dfs.gateway.notify.test.receiver import KeepingReceiver, Receiver
 from dfs.protocol.messages import Alarm, Backups, NotifyTarget, TrashCause, TrashCut, TrashState
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)
@@ -202,3 +202,34 @@ class DeliveryTests(SynchronousTestCase):
         self.assertEqual(failure, "it exited with 3: no mail")
         self.patch(delivery, "TIMEOUT", 0.1)
         self.assertIn("did not answer", delivery.deliver(NotifyTarget("sleep 600", True), HOSTILE))
+
+
+class WebhookTests(SynchronousTestCase):
+    def webhook(self, receiver, token=b""):
+        self.addCleanup((webhook := delivery.Webhook(f"http://{receiver.address}/events", token)).close)
+        return webhook
+
+    def test_tokens(self):
+        """One with a blank names its own scheme."""
+        receiver = Receiver(self)
+        for token in (b"secret", b"Basic abc", b""):
+            self.assertEqual(self.webhook(receiver, token).post([{}]), (1, ""))
+        found = [headers["Authorization"] for _, headers, _ in receiver.calls]
+        self.assertEqual(found, ["Bearer secret", "Basic abc", None])
+
+    def test_one_connection(self):
+        """Events share one.  It is no failure if the receiver has closed it meanwhile, but a refusal ends the batch."""
+        receiver = KeepingReceiver(self, each=3)
+        webhook = self.webhook(receiver)
+        self.assertEqual(webhook.post([{"n": number} for number in range(7)], 60.0), (7, ""))
+        self.assertEqual(([body["n"] for _, _, body in receiver.calls], receiver.connections), (list(range(7)), 3))
+        self.assertEqual(webhook.post([{}, {}], 0.0), (1, ""))
+        receiver.status = 500
+        self.assertEqual(webhook.post([{}, {}], 60.0), (0, "it answered 500 Internal Server Error"))
+
+    def test_probe(self):
+        """A test posts nothing to a target of events, and fails only if it is away or refuses the token."""
+        receiver = Receiver(self)
+        target = NotifyTarget(f"http://{receiver.address}/", name="app")
+        for receiver.status, expected in ((200, ""), (405, ""), (401, "it answered 401 Unauthorized")):
+            self.assertEqual((delivery.deliver(target, HOSTILE), receiver.calls), (expected, []))

@@ -37,6 +37,7 @@ OF_OPERATIONS = {
     "DeleteBucketWebsite": Action.PUT_PUBLIC,
     "GetBucketRequestPayment": Action.GET_PUBLIC,
     "GetBucketNotificationConfiguration": Action.GET_NOTIFICATION,
+    "ListenBucketNotification": Action.LISTEN,
     "GetBucketReplication": Action.GET_REPLICATION,
     "GetBucketTagging": Action.GET_BUCKET_TAGS,
     "PutBucketTagging": Action.PUT_BUCKET_TAGS,

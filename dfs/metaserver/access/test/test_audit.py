@@ -69,8 +69,9 @@ class AuditTests(SynchronousTestCase):
             (m.NotifyTarget("https://ann:SECRET/SECRET@example.org/"), "..."),
             (m.NotifyTarget("/usr/bin/tell --password SECRET", True), "/usr/bin/tell ..."),
             (m.NotifyTarget("TOKEN=SECRET tell", True), "..."),
+            (m.NotifyTarget("http://app/", name="app", token=b"SECRET"), "app ..."),
         ]:
             request = m.ChangeNotifyTarget(m.Operation(bytes(16), 1, 0), target, False)
             line = describe(table.rights_of(m.ChangeNotifyTarget), request, m.Done())
-            expected = {"text": shown, "is_command": target.is_command, "is_heartbeat": False}
+            expected = {"text": shown, "is_command": target.is_command, "is_heartbeat": False, "name": target.name}
             self.assertEqual(line["arguments"]["target"], expected)

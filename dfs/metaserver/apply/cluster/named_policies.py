@@ -8,7 +8,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.schema import NAMED_POLICIES, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound
-from dfs.protocol.messages import Done, NamedPolicy, SetNamedPolicy
+from dfs.protocol.messages import Action, Done, NamedPolicy, SetNamedPolicy
 from dfs.protocol.messages.permits import ALL_ACTIONS, BUILT_IN, MAX_NAMED_POLICIES, OWN_NAME, is_policy_name
 from dfs.protocol.messages.users import MAX_RULE_BYTES, MAX_USERS
 from dfs.protocol.values import MAX_NAME
@@ -31,6 +31,8 @@ def store(state: Transaction, policy: NamedPolicy) -> None:
     permits = (*policy.allowed, *policy.denied)
     if any(not 0 < permit.actions <= ALL_ACTIONS for permit in permits):
         raise BadRequest("a policy names no action for a prefix, or one that is not known")
+    if not state.has_level(7) and any(permit.actions >= Action.PUT_NOTIFICATION for permit in permits):
+        raise BadRequest("a policy names no action for a prefix, or one that is not known")  # as older members say
     lengths = [len(permit.prefix.replace(OWN_NAME, 64 * "x").encode()) for permit in permits]
     if sum(lengths) > MAX_RULE_BYTES or max(lengths, default=0) > MAX_NAME:
         raise BadRequest(f"the prefixes of a policy have at most {MAX_NAME} bytes each, and {MAX_RULE_BYTES} together")

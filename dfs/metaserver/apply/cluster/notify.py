@@ -1,23 +1,34 @@
-"""The list of targets that are notified of problems."""
+"""The list of targets that are notified of problems, or of the events of buckets."""
 
 from __future__ import annotations
 
+from dfs.metaserver.apply.files import subscriptions
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.messages import ChangeNotifyTarget, Done
-from dfs.protocol.messages.notify import MAX_TARGETS
+from dfs.protocol.messages import ChangeNotifyTarget, Done, NotifyTarget
+from dfs.protocol.messages.notify import MAX_EVENT_TARGETS, MAX_TARGETS
 
 
 def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
-    """A target that is added again stays where it is."""
+    """A target that is added again stays where it is.  One with a name may get another URL and token that way."""
     targets = (state.get(schema.NOTIFY_TARGETS) or NotifyRecord()).targets
+    given = command.target
+
+    def is_given(target: NotifyTarget) -> bool:
+        return target.name == given.name if given.name else target == given
+
     if command.remove:
-        targets = tuple(each for each in targets if each != command.target)
-    elif command.target not in targets:
-        if len(targets) >= MAX_TARGETS:
-            raise BadRequest(f"there are {MAX_TARGETS} targets already", "remove one with `dfs notify remove`")
-        targets = (*targets, command.target)
+        if given.name:
+            subscriptions.forget_target(state, given.name)
+        targets = tuple(each for each in targets if not is_given(each))
+    elif any(map(is_given, targets)):
+        targets = tuple(given if is_given(each) else each for each in targets)
+    else:
+        most = MAX_EVENT_TARGETS if given.name else MAX_TARGETS
+        if sum(bool(each.name) == bool(given.name) for each in targets) >= most:
+            raise BadRequest(f"there are {most} targets already", "remove one with `dfs notify remove`")
+        targets = (*targets, given)
     state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets))
     return Done()

@@ -5,33 +5,47 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.tables.history import present_stamp
-from dfs.metaserver.tables.records import NEVER, FileRecord
+from dfs.metaserver.tables.records import NEVER, FileRecord, FolderRecord
 from dfs.metaserver.tables.schema import FEED
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.history import FEED_MS, FEED_ROWS, Change, ChangeKind
+from dfs.protocol.messages.history import FEED_MS, FEED_ROWS, Cause, Change, ChangeKind
+from dfs.protocol.messages.notify import EVENTS_LEVEL
 from dfs.protocol.values import ETAG
 
 LEAP = 1 << 45  # stamps of about a year
 MOST_POSITION = 1 << 63
 
 
-def note(state: Transaction, name: str, kind: ChangeKind, version_id: int, file: FileRecord | None = None) -> None:
+def note(
+    state: Transaction,
+    name: str,
+    kind: ChangeKind,
+    version_id: int,
+    file: FileRecord | None = None,
+    cause: Cause = Cause.PLAIN,
+) -> None:
     """Add a change to the folder's feed.  If one command changes a name several times, the last change is kept."""
     record = state.folder(name)
-    if not record.settings.history.feed:
+    if not record.has_feed(state.head.time_ms):
         return
     key = top_folder(name), state.stamp(), name
     if not state.has(FEED, *key):
         state.put_folder(key[0], evolve(record, feed_rows=record.feed_rows + 1))
     etag = file.properties.get(ETAG).encode()[:255].decode(errors="ignore") if file and file.properties else ""
-    state.put(FEED, *key, Change(key[1], name, kind, state.wall_ms(), version_id, file.size if file else 0, etag))
+    size, cause = file.size if file else 0, cause if state.has_level(EVENTS_LEVEL) else Cause.PLAIN
+    state.put(FEED, *key, Change(key[1], name, kind, state.wall_ms(), version_id, size, etag, cause))
+
+
+def begun(state: Transaction, record: FolderRecord) -> FolderRecord:
+    """The record of a folder whose feed is about to be turned on.  One that was off begins here."""
+    return record if record.has_feed(state.head.time_ms) else evolve(record, feed_from=state.stamp())
 
 
 def outdated(state: Transaction, folder: str, limit: int) -> list[tuple[str, int, str]]:
     """The keys of the oldest rows that are to go."""
     record = state.folder(folder)
-    start = (state.head.time_ms - FEED_MS) * 1000 if record.settings.history.feed else NEVER
+    start = (state.head.time_ms - FEED_MS) * 1000 if record.has_feed(state.head.time_ms) else NEVER
     keys = state.keys(FEED, limit, folder + "\0") if record.feed_rows else []
     return [key for at, key in enumerate(keys) if key[1] < start or record.feed_rows - at > FEED_ROWS]
 

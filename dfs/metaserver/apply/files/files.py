@@ -18,9 +18,11 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo, SetProperties
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.history import Cause
 from dfs.protocol.values import (
     APPEND,
     NOTHING,
+    TAG,
     FileSpec,
     Properties,
     check_name,
@@ -107,7 +109,8 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     described = evolve(file, name=command.target, properties=properties, spec=with_copies_of(file, command.spec))
     shown = [extents.find_source(state, each)[0] for each in command.sources]
     is_moved = any(top_folder(each.name) != top_folder(command.target) for each in command.sources)
-    info = take_name(state, new_file(described, Stored.of(file), command.wall_ms))
+    cause = Cause.PLAIN if command.replaces == APPEND else Cause.COPY
+    info = take_name(state, new_file(described, Stored.of(file), command.wall_ms), cause)
     if is_moved or any(walks.is_moving(state, each) for each in (there, *shown)):
         walks.moved(state, info.file_id)
     return info
@@ -118,11 +121,11 @@ def with_copies_of(file: FileRecord, spec: FileSpec | None) -> FileSpec | None:
     return evolve(spec or FileSpec(), copies=file.spec.copies) if file.spec and file.spec.copies else spec
 
 
-def take_name(state: Transaction, file: FileRecord) -> FileInfo:
+def take_name(state: Transaction, file: FileRecord, cause: Cause = Cause.PLAIN) -> FileInfo:
     """A composed file gets an id and its name."""
     past.check_countable(state, file.size)
     file_id = new_id(state)
-    return describe(file_id, names.link(state, file_id, file))
+    return describe(file_id, names.link(state, file_id, file, cause=cause))
 
 
 def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
@@ -139,6 +142,13 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
         if command.version_id is not None:
             raise BadRequest("only the tags of a version can be changed")
         return describe(file_id, names.relink(state, file_id, file, new, False), True)
-    names.retag(state, file_id, new := provenance.amended(new, command.by_import))
+    cause = Cause.IMPORT if command.by_import else _cause_of_tags(file.properties, new.properties)
+    names.retag(state, file_id, new := provenance.amended(new, command.by_import), cause)
     due.changed(state, new.name, present[1] if (present := state.named_file(new.name)) else None)
     return describe(file_id, new, True)
+
+
+def _cause_of_tags(former: Properties | None, new: Properties | None) -> Cause:
+    """Setting the same tags again is no change of them, so a receiver that tags what it is told of comes to an end."""
+    before, after = ({tag for tag in each.own if tag.key.startswith(TAG)} if each else set() for each in (former, new))
+    return Cause.PROPERTIES if before == after else Cause.TAGS if after else Cause.NO_TAGS

@@ -18,7 +18,7 @@ from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, 
 from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
 from dfs.protocol.errors import Fenced
-from dfs.protocol.messages.history import ChangeKind, Version
+from dfs.protocol.messages.history import Cause, ChangeKind, Version
 from dfs.protocol.values import Provenance
 
 COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves nothing.
@@ -38,7 +38,12 @@ def check_fence(state: Transaction, fence: int) -> None:
 
 
 def link(
-    state: Transaction, file_id: int, file: FileRecord, checks_quota: bool = True, is_restoring: bool = False
+    state: Transaction,
+    file_id: int,
+    file: FileRecord,
+    checks_quota: bool = True,
+    is_restoring: bool = False,
+    cause: Cause = Cause.PLAIN,
 ) -> FileRecord:
     """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
 
@@ -61,7 +66,7 @@ def link(
     if state.has_level(5):
         file = locks.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
-    return _give_name(state, file_id, file, checks_quota and not is_restoring)
+    return _give_name(state, file_id, file, checks_quota and not is_restoring, _unless_imported(cause, coming))
 
 
 def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenance | None = None) -> Version:
@@ -84,7 +89,8 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     if not is_live:
         # The quota has counted the bytes of a version already, so it does not stand in the way of an undo.
         new, checks_quota = _restored(state, new), not (is_version and new.name == file.name and state.has_level(6))
-    new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota)
+    cause = Cause.PLAIN if not is_live else Cause.PROPERTIES if new.name == file.name else Cause.COPY
+    new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota, cause=cause)
     if is_version and is_live and new.size:
         quota.check(state, new.name, 0)  # it counts twice now
     if not is_live:
@@ -98,7 +104,8 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
 def vacate(state: Transaction, name: str, file: FileRecord | None, coming: Provenance | None = None) -> Version:
     """Record that a name no longer has a file.  Returns the delete marker that a folder with versions gets for it."""
     marker = versions.mark_deleted(state, name, max(state.wall_ms(), _last_change(state, file) if file else 0), coming)
-    feed.note(state, name, ChangeKind.DELETED, marker.version_id)
+    cause = _unless_imported(Cause.MARKER if versions.mode(state, name) else Cause.PLAIN, coming)
+    feed.note(state, name, ChangeKind.DELETED, marker.version_id, None, cause)
     due.changed(state, name, None)
     settings.name_left(state, name)
     return marker
@@ -132,11 +139,11 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
     return erased
 
 
-def retag(state: Transaction, file_id: int, file: FileRecord) -> None:
+def retag(state: Transaction, file_id: int, file: FileRecord, cause: Cause) -> None:
     """Store a file whose tags have changed.  As in S3 they change in place, and are no change of the name."""
     state.put_file(file_id, file)
     if file.state is FileState.LIVE:
-        feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file)
+        feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file, cause)
 
 
 def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
@@ -162,7 +169,13 @@ def copy_files(state: Transaction, command: CopyFiles) -> Changed:
     return Changed(len(names))
 
 
-def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool) -> FileRecord:
+def _unless_imported(cause: Cause, coming: Provenance | None) -> Cause:
+    return Cause.IMPORT if coming and coming.import_id else cause
+
+
+def _give_name(
+    state: Transaction, file_id: int, file: FileRecord, checks_quota: bool, cause: Cause = Cause.PLAIN
+) -> FileRecord:
     if quota.count(state, file.name, 1, file.size) and file.size and checks_quota:
         quota.check(state, file.name, 0)
     state.put_named_file(file_id, file)
@@ -170,7 +183,7 @@ def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota:
     state.head.file_bytes += file.size
     walks.stored(state, file_id, file)
     due.changed(state, file.name, file)
-    feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file)
+    feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file, cause)
     return file
 
 

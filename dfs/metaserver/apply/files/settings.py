@@ -8,7 +8,8 @@ Older S3 versions outlast a removal, and so does what governs them: versioning, 
 redundancy and the expiry of versions.  These end with the last version, unless the folder was made again: by a new file
 or a new setting.
 
-Settings that have ended are kept for an undo, for as long as anything can hold the folder's files.
+Settings that have ended are kept for an undo, for as long as anything can hold the folder's files.  The rules of bucket
+notifications only end: neither a rename nor an undo needs the right to set them.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from typing import Any
 from attrs import evolve, fields
 
 from dfs.metaserver.apply import walks
-from dfs.metaserver.apply.files import past, quota
+from dfs.metaserver.apply.files import past, quota, subscriptions
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RemovalRecord
@@ -158,8 +159,9 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     """End the settings of a top folder that has no name left.  Returns whether it had any."""
     if folder != top_folder(folder) or not state.has_level(5) or state.first(NAMES, folder) is not None:
         return False
+    had_rules = subscriptions.end(state, folder)
     if quota.has_versions(state, folder):
-        return state.has_level(6) and _end_beside_versions(state, folder)
+        return (state.has_level(6) and _end_beside_versions(state, folder)) or had_rules
     usage, record = quota.usage(state, folder), state.folder(folder)
     past_only = FolderSettings(history=record.settings.history)
     left = evolve(record, settings=past_only, is_closing=False, is_removed=False)
@@ -173,7 +175,7 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     state.put(EXPIRY, folder, None)
     if ends_quota:
         quota.put_usage(state, folder, evolve(usage, quota=None))
-    return had_any
+    return had_any or had_rules
 
 
 def _end_beside_versions(state: Transaction, folder: str) -> bool:

@@ -12,14 +12,14 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import TendHistory
-from dfs.metaserver.apply.files import feed, locks, past, settings
+from dfs.metaserver.apply.files import feed, locks, past, settings, subscriptions
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.clock import date_of, wall_time
 from dfs.metaserver.tables.folders import STEP
 from dfs.metaserver.tables.history import floor_of, present_stamp
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
-from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, REMOVALS, SNAPSHOTS
+from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, REMOVALS, SNAPSHOTS, SUBSCRIPTIONS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
 from dfs.protocol.messages import Done
@@ -53,10 +53,13 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     for (name,) in state.keys(MIRRORS, MAX_MIRRORS) if not history.feed else ():
         if (mirror := state.get(MIRRORS, name)) and mirror.folder == folder:
             raise BadRequest(f"the mirror {name} reads the feed of {quoted(folder)}", hint="remove the mirror first")
+    if not history.feed and state.has(SUBSCRIPTIONS, folder):
+        hint = "remove their rules first, with `dfs notify events BUCKET --off`"
+        raise BadRequest(f"bucket notifications read the feed of {quoted(folder)}", hint=hint)
     if record.settings.history.window_ms and not history.window_ms:
         record = evolve(record, dropped_before=state.stamp())  # the record stays until the window is empty
-    if history.feed and not record.settings.history.feed:
-        record = evolve(record, feed_from=state.stamp())
+    if history.feed:
+        record = feed.begun(state, record)
     state.put_folder(folder, evolve(record, schedule_ms=0))
     settings.change(state, folder, history=history)
     return Done()
@@ -208,6 +211,7 @@ def tend(state: Transaction, command: TendHistory) -> Changed:
     if _is_scheduled(state, state.folder(folder)):
         _run_schedules(state, folder)
     feed.trim(state, folder, STEP)
+    subscriptions.note_missed(state, folder)
     for stamp in settings.outdated_removals(state, folder):
         state.put(REMOVALS, folder, stamp, None)
     record, due = state.folder(folder), _outside_window(state, folder, STEP)

@@ -16,6 +16,7 @@ LOCKED = "<X-Amz-Object-Lock-Legal-Hold>ON</X-Amz-Object-Lock-Legal-Hold>"
 class FakeMinio(Service):
     """
     :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
+    :ivar notifications: the ARN and the event of each rule.
     :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
     """
 
@@ -24,6 +25,7 @@ class FakeMinio(Service):
         self.is_minio = self.allows_any_origin = True
         self.client, self.meta = self, SimpleNamespace(events=SimpleNamespace(register=lambda *_, **__: None))
         self.objects, self.uploads, self.versioning, self.parity, self.is_replicated = {}, [], "", 0, False
+        self.notifications = []
         self.hook, self.is_dead = lambda step: None, False
 
     def put(self, key, body, is_locked=False):
@@ -65,6 +67,9 @@ class FakeMinio(Service):
             return json.dumps({"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}).encode()
         if "versioning" in query:
             return f"<V><Status>{self.versioning}</Status></V>".encode()
+        if "notification" in query:
+            rule = "<QueueConfiguration><Queue>{}</Queue><Event>{}</Event></QueueConfiguration>"
+            return f"<N>{''.join(rule.format(*each) for each in self.notifications)}</N>".encode()
         if "versions" not in query:
             raise FileNotFound("no such setting")
         self._step("list")

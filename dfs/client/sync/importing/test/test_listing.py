@@ -27,6 +27,7 @@ SETTINGS = b"""<C><Status>Enabled</Status><ObjectLockEnabled>Enabled</ObjectLock
 </Filter></Rule><CORSRule><AllowedOrigin>*</AllowedOrigin><MaxAgeSeconds>1</MaxAgeSeconds></CORSRule>
 <TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></C>"""
 SAMPLES = PAGE, SETTINGS, b'{"quota":1024,"size":0,"quotatype":"hard"}'
+ASKING_DFS = {settings.SlashSetting, settings.NotificationSetting}
 
 
 def read_as_anything(body):
@@ -39,7 +40,7 @@ def read_as_anything(body):
     bucket, taken = SimpleNamespace(name="b", service=service), 0
     with contextlib.suppress(BadRequest):
         taken += bool(parse_page(body))
-    for kind in {settings.VersioningSetting, settings.LockSetting, *settings.OPTIONAL} - {settings.SlashSetting}:
+    for kind in {settings.VersioningSetting, settings.LockSetting, *settings.OPTIONAL} - ASKING_DFS:
         with contextlib.suppress(BadRequest):
             try:
                 kind(bucket, None, str).there().send(None)

@@ -13,6 +13,7 @@ from dfs.client.sync.importing.options import ImportOptions
 from dfs.client.sync.importing.room import Space
 from dfs.client.sync.importing.test.minio import FakeMinio
 from dfs.gateway.test.simulated import GatewayCase
+from dfs.protocol.messages import EventRule
 from dfs.runtime.errors import UsageError
 
 
@@ -256,6 +257,20 @@ class MoveTests(GatewayCase):
         self.do(self.fs.folders.set_redundancy("", "2"))
         self.assertIn("survives more", str(self.assertRaises(UsageError, self.bring)))
         self.assertEqual((self.stored(), self.minio.versioning), ({}, ""))
+
+    def test_notifications(self):
+        """Rules come along once dfs has their target.  A move is refused only if MinIO would tell of its erasing."""
+        self.fill({"a": [b"1"]})
+        created, removed = "s3:ObjectCreated:*", "s3:ObjectRemoved:*"
+        self.minio.notifications = [("arn:minio:sqs::app:webhook", created), ("arn:minio:sqs::1:kafka", removed)]
+        self.assertIn("notifications of deletes", str(self.assertRaises(UsageError, self.bring)))
+        self.bring(move=False)
+        self.assertEqual(sum("notification" in each for each in self.told.omissions), 2)
+        self.assertEqual(self.do(self.fs.notify.rules("old")), ())
+        self.do(self.fs.notify.add("http://hook.invalid/", name="app"))
+        del self.minio.notifications[1]
+        self.bring()
+        self.assertEqual((self.do(self.fs.notify.rules("old")), self.there()), ((EventRule("app", (created,)),), {}))
 
 
 async def _note(buckets, importing, step):

@@ -1,0 +1,38 @@
+"""`dfs notify` for the events of buckets, on a simulated cluster."""
+
+from dfs.cli.test.test_history import HistoryCase
+
+HOOK = "http://hook.invalid/"  # never connected to
+
+
+class EventTests(HistoryCase):
+    def test_targets_and_rules(self):
+        """A target is added, changed and removed by its name, and its token is never shown."""
+        self.assertIn("arn:minio:sqs::app:webhook", self.dfs(f"notify add {HOOK} --name app"))
+        shown = self.dfs(f"notify add {HOOK}new --name app --token SECRET --json")
+        self.assertEqual((shown.count(HOOK), f"{HOOK}new" in shown, "SECRET" in shown), (1, True, False))
+        for _ in range(2):
+            self.dfs("notify events p --to app --on put --suffix .jpg")
+        rule = {"target": "app", "events": ["s3:ObjectCreated:*"], "prefix": "", "suffix": ".jpg"}
+        self.assertEqual(self.document("notify events p/"), [{"bucket": "p", "rules": [rule]}])
+        self.dfs("notify remove app", 1)
+        self.assertIn("*.jpg", self.dfs("notify events p --off --to other"))
+        self.assertIn("no target", self.dfs("notify events p --off"))
+        self.assertEqual(self.document("notify remove app")[0]["targets"], [])
+
+    def test_refusals(self):
+        """Each says what is wrong."""
+        self.dfs(f"notify add {HOOK} --name app")
+        for line, code, words in (
+            (f"add {HOOK} --name a:b", 2, "cannot be the name"),
+            (f"add {HOOK} --token t", 2, "only a target with a name"),
+            (f"add {HOOK} --name a --token é", 2, "ASCII"),
+            ("add --command true --name a", 2, "only to webhooks"),
+            ("events p --to nobody", 1, "no target named"),
+            ("events p --to app --on get", 1, "is not an event"),
+            ("events p --suffix .jpg", 2, "with --to"),
+            ("events p/sub --to app", 2, "only a top folder"),
+            ("events none --to app", 3, "no folder"),
+        ):
+            self.dfs(f"notify {line}", code)
+            self.assertIn(words, self.err)
