@@ -13,7 +13,7 @@ from dfs.client.admin.notify import NO_SENDER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import WORDS, arn_of, events_from_words, words_of
-from dfs.protocol.messages import EventRule, Notifications, NotifyTarget
+from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
 
 ADD_ONE = "add one with `dfs notify add URL`"
 
@@ -92,7 +92,7 @@ def _show(found: Notifications, options: argparse.Namespace, success: str = "no 
         print(f"nobody is notified of problems; {ADD_ONE}")
     else:
         rows = [
-            (str(number), each.target.kind, printable(_shown(each.target)), _state(each.failure, success))
+            (str(number), each.target.kind, printable(_shown(each.target)), _state(each, success))
             for number, each in enumerate(found.deliveries, 1)
         ]
         print(table([("", "kind", "target", "last attempt"), *rows]))
@@ -103,8 +103,11 @@ def _shown(target: NotifyTarget) -> str:
     return f"{target.name}: {target.text}" if target.name else target.text
 
 
-def _state(failure: str, success: str) -> str:
-    return f"FAILED: {printable(failure)}" if failure else success
+def _state(delivery: Delivery, success: str) -> str:
+    """A test delivers nothing to a target of events."""
+    if delivery.failure:
+        return f"FAILED: {printable(delivery.failure)}"
+    return "no failure" if delivery.target.name else success
 
 
 def _add_flags(parser: Parser) -> None:

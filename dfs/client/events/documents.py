@@ -13,6 +13,9 @@ from dfs.protocol.messages.history import ChangeKind
 
 Document = dict[str, Any]
 
+ABOVE_MINIO = 1 << 62
+"""Added to sequencers.  MinIO's are nanoseconds since 1970, and a receiver that has kept them drops lower ones."""
+
 
 def s3_record(event: FileEvent, name: str, rule: str, key: str | None = None) -> Document:
     """An item of ``Records`` as Amazon sends it, in its version 2.1.
@@ -47,6 +50,7 @@ def minio_record(event: FileEvent, rule: str, key: str) -> Document:
     record = s3_record(event, name_of(event), rule or "Config", key)
     record |= {"eventVersion": "2.0", "eventSource": "minio:s3", "source": {"host": "", "port": "", "userAgent": ""}}
     described = record["s3"]["object"]
+    described["sequencer"] = f"{ABOVE_MINIO + event.stamp:016X}"
     if event.version_id:
         described["versionId"] = str(event.version_id)
     if (properties := event.properties) is not None:

@@ -173,7 +173,7 @@ class SendingTests(EventCase):
             "size": 5,
             "eTag": stored["ETag"].strip('"'),
             "versionId": stored["VersionId"],
-            "sequencer": f"{int(stored['VersionId']):016X}",
+            "sequencer": f"4{int(stored['VersionId']):015X}",
             "contentType": "image/jpeg",
             "userMetadata": {"X-Amz-Meta-Owner": "ann", "content-type": "image/jpeg"},
         }
