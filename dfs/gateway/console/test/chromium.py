@@ -16,8 +16,8 @@ from dfs.test.pieces import ROOT
 FLAGS = [
     "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
 ]  # fmt: skip
+WEBSITES = "web.test"  # the only names that the browser finds; they lead to the first machine
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 AXE = Path(ROOT, ".build/axe/node_modules/axe-core/axe.min.js")
 VIOLATIONS = """async () => (await axe.run({ preload: false, resultTypes: ["violations"] })).violations
@@ -50,7 +50,8 @@ class BrowserCase(ServeCase):
         self.url, self.sites = url, [url, "data:"]
         playwright = sync_playwright().start()
         self.addCleanup(playwright.stop)
-        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
+        names = f"--host-resolver-rules=MAP *.{WEBSITES} {self.address(1)}, MAP * ~NOTFOUND, EXCLUDE 127.*"
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=[*FLAGS, names])
         self.addCleanup(browser.close)
         expect.set_options(timeout=1000 * PATIENCE)
         self.page = page = browser.new_page(viewport={"width": 1200, "height": 700})
