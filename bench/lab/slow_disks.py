@@ -14,10 +14,11 @@ import json
 import os
 from typing import Any
 
-from bench.lab.case import LabCase
+from bench.lab.case import CLIENT, LabCase
 from bench.lab.disks import run
 from bench.lab.network import address
 from bench.lab.spinning import Counts
+from dfs.gateway.notify.test.receiver import Receiver
 from dfs.test.functional.served import Traffic
 from dfs.test.harness import pause
 
@@ -75,10 +76,15 @@ class SlowDisksCase(LabCase):
         return max((after - earlier).flushes for after, earlier in zip(self.counts(), before, strict=True))
 
     def at_rest(self, seconds: float) -> list[Counts]:
-        """Start a cluster that lets its disks rest.  Returns what they are asked in so many seconds after an upload."""
+        """Start a cluster that lets its disks rest.  Returns what they are asked in so many seconds after an upload,
+        whose bucket has a rule of notifications."""
         self.boot(DFS_PROBE_INTERVAL="12h", DFS_LEASE="10")
         self.client.create_bucket(Bucket="rest")
+        receiver = Receiver(self, address(CLIENT))  # type: ignore[no-untyped-call]
+        self.dfs("notify", "add", f"http://{receiver.address}/", "--name", "app")
+        self.dfs("notify", "events", "rest", "--to", "app")
         self.client.put_object(Bucket="rest", Key="first", Body=bytes(300_000))
+        self.until(lambda: receiver.calls, "the event of the upload")
         pause(SETTLE)
         run("sync", "--file-system", *(disk.path for disk in self.spinning))
         before = self.counts()
