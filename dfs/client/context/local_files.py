@@ -11,11 +11,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
+from typing import TypeVar
 
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 
-from dfs.client.destination import Destination, write_to
+from dfs.client.destination import Destination, PieceDestination, write_to
 from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile, IMachine
@@ -28,9 +29,12 @@ _log = Logger()
 
 QUEUED = 32  # reads that wait for one disk; its server takes the others, with several threads
 HELD_OFF = 60.0  # seconds for which a disk is left to its server after an error or a delay
-STEP = 2 << 20  # bytes of a long piece that are read at once
+STEP = 2 << 20  # bytes of a long piece that one job on the disk's thread reads
+LONG_STEP = 8 << 20  # the same if the destination keeps them all anyway, because fewer jobs cost less CPU
+READ = 512 << 10  # bytes of a step that are read at once, so that they are hashed while in the processor's cache
 
-Job = Callable[[IDiskFile, int], bytes | None]
+Content = TypeVar("Content", bytes, list[memoryview])
+Job = Callable[[IDiskFile, int], Content | None]
 """Reads from a file in which a replica begins at this offset."""
 
 
@@ -62,23 +66,26 @@ class LocalFiles:
     async def copy(self, place: ReplicaPlace, piece: ChunkInfo, destination: Destination) -> bool:
         """Whether all of a piece of any length is written now, and verified.  Raises what the destination raises."""
         comparison = Comparison(piece.sha256, piece.fast_hash)
-        for start in range(0, piece.length, STEP):
-            step = partial(_read_step, comparison, start, piece.length)
+        most = LONG_STEP if isinstance(destination, PieceDestination) else STEP
+        for start in range(0, piece.length, most):
+            step = partial(_read_step, comparison, start, min(start + most, piece.length), piece.length)
             if (contents := await self._read_all("copy", [place], [step])) is None:
                 return False
-            await write_to(self._runtime.threads, destination, start, [memoryview(contents[0])])
+            await write_to(self._runtime.threads, destination, start, contents[0])
         return True
 
-    async def _read_all(self, kind: str, places: Sequence[ReplicaPlace], jobs: Sequence[Job]) -> list[bytes] | None:
+    async def _read_all(
+        self, kind: str, places: Sequence[ReplicaPlace], jobs: Sequence[Job[Content]]
+    ) -> list[Content] | None:
         reactor, disks = self._runtime.reactor, [self._disk(place) for place in places]
         if None in disks or any(self._lane(kind, place.node).depth >= QUEUED for place in places):
             return None
         reads = [self._lane(kind, each[1].node).run(_read, *each) for each in zip(disks, places, jobs, strict=True)]
-        outcomes: list[bytes | DiskError | None] = []
+        outcomes: list[Content | DiskError | None] = []
         ended: Deferred[None] = Deferred()
         late = reactor.callLater(self._patience, ended.callback, None)
 
-        def end(found: list[bytes | DiskError | None]) -> None:
+        def end(found: list[Content | DiskError | None]) -> None:
             outcomes.extend(found)
             if late.active():
                 late.cancel()
@@ -90,7 +97,7 @@ class LocalFiles:
         finally:
             if late.active():
                 late.cancel()
-        contents = [each for each in outcomes if isinstance(each, bytes)]
+        contents = [each for each in outcomes if each is not None and not isinstance(each, DiskError)]
         if len(contents) == len(places):
             return contents
         for at, place in enumerate(places):
@@ -139,7 +146,7 @@ def _failed(failure: object) -> None:
     _log.failure("reading a file of this machine failed", failure)  # type: ignore[arg-type]
 
 
-def _read(disk: IDisk, place: ReplicaPlace, job: Job) -> bytes | DiskError | None:
+def _read(disk: IDisk, place: ReplicaPlace, job: Job[Content]) -> Content | DiskError | None:
     """Runs on the disk's thread.  Returns None if the replica is missing or differs."""
     try:
         with closing(disk.open(place.path, writable=False)) as file:
@@ -155,7 +162,15 @@ def _read_whole(piece: ChunkInfo, file: IDiskFile, offset: int) -> bytes | None:
     return content if matches(content, piece.sha256, piece.fast_hash) else None
 
 
-def _read_step(comparison: Comparison, start: int, length: int, file: IDiskFile, offset: int) -> bytes | None:
-    content = file.pread(wanted := min(STEP, length - start), offset + start)
-    comparison.update(content)
-    return content if len(content) == wanted and (start + wanted < length or comparison.matches()) else None
+def _read_step(
+    comparison: Comparison, start: int, end: int, length: int, file: IDiskFile, offset: int
+) -> list[memoryview] | None:
+    """The bytes from ``start`` to ``end`` of a piece of ``length`` bytes.  The last step compares the whole piece."""
+    parts = []
+    for at in range(start, end, READ):
+        content = file.pread(wanted := min(READ, end - at), offset + at)
+        if len(content) != wanted:
+            return None
+        comparison.update(content)
+        parts.append(memoryview(content))
+    return parts if end < length or comparison.matches() else None

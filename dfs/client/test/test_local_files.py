@@ -7,7 +7,8 @@ import threading
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.trial.unittest import TestCase
 
-from dfs.client.context.local_files import QUEUED, LocalFiles
+from dfs.client.context.local_files import LONG_STEP, QUEUED, STEP, LocalFiles
+from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace
 from dfs.runtime.real import real_runtime
@@ -22,12 +23,14 @@ class Machine:
 
     def __init__(self):
         self.released = threading.Event()
+        self.opened = 0
 
     def disk_of(self, server):
         return self if server == "hung" else RealDisk()
 
     def open(self, path, writable):
         self.released.wait(60)
+        self.opened += 1
         return RealDisk().open(path, writable=writable)
 
 
@@ -56,6 +59,28 @@ class LocalFilesTests(TestCase):
         self.assertIsNone(await self.read(files, "sound", offset=3))
         self.assertIsNone(await self.read(files, "sound", path=self.path + "-gone"))
         self.assertEqual(await self.read(files, "sound"), [CONTENT])
+
+    def copy(self, content, stored, destination):
+        with open(self.path, "wb") as file:
+            file.write(b"head" + stored)
+        self.machine.released.set()
+        piece = ChunkInfo(0, bytes(32), 1, len(content), hashlib.sha256(content).digest(), ())
+        return self.files(60.0).copy(ReplicaPlace("hung", self.path, 4, None), piece, destination)
+
+    async def test_steps(self):
+        """A long piece takes few jobs if its destination keeps what is read, and else little memory at a time."""
+        content = os.urandom(LONG_STEP + 5)
+        self.assertTrue(await self.copy(content, content + b"next", kept := PieceDestination(0, len(content))))
+        self.assertEqual((b"".join(kept.pieces) == content, self.machine.opened), (True, 2))
+        self.machine.opened = 0
+        self.assertTrue(await self.copy(content, content + b"next", copied := MemoryDestination(0, len(content))))
+        self.assertEqual((copied.data == content, self.machine.opened), (True, LONG_STEP // STEP + 1))
+
+    async def test_long_piece_differs(self):
+        """A long piece is refused if a byte of any step differs or is missing."""
+        content = bytes(LONG_STEP + 5)
+        for stored in b"x" + content[1:], content[:-1] + b"x", content[:-1], content[:STEP]:
+            self.assertFalse(await self.copy(content, stored, PieceDestination(0, len(content))))
 
     async def test_other_disks_go_on(self):
         """Few reads wait for a disk that hangs, and none for another disk (S83)."""
