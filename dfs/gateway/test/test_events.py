@@ -11,7 +11,7 @@ from dfs.gateway.s3 import events
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.metaserver.apply.files import feed, subscriptions
-from dfs.metaserver.background import subscriptions as alarms
+from dfs.metaserver.background import feed_readers
 from dfs.protocol.messages import PollNotifications
 
 HOOK = "http://hook.invalid/"  # never connected to
@@ -234,7 +234,7 @@ class SendingTests(EventCase):
 
     def test_refused_event(self):
         """It holds up its own bucket and target alone, is a problem after a while, and is never skipped."""
-        self.patch(alarms, "LATE_MS", 10_000)
+        self.patch(feed_readers, "LATE_MS", 10_000)
         self.s3.create_bucket(Bucket="two")
         self.set(queue(), queue(target="other"))
         self.set(queue(), Bucket="two")

@@ -18,8 +18,7 @@
     node_admin.py          drains, removals and maintenance end; rebalancing
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
-    mirrors.py             alarms about mirrors
-    subscriptions.py       alarms about bucket notifications
+    feed_readers.py        alarms about mirrors, and about the targets of bucket notifications
     housekeeping.py        uploads expire, events are recorded
     clock.py               cluster time goes on; the wall time is recorded and checked
 """

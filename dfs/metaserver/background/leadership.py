@@ -22,15 +22,14 @@ from dfs.metaserver.background import (
     conversion,
     expiry,
     failure_detector,
+    feed_readers,
     folders,
     forks,
     garbage,
     housekeeping,
-    mirrors,
     node_admin,
     repair,
     space,
-    subscriptions,
     sweep,
     table_changes,
     trims,
@@ -79,8 +78,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, expiry.expire_files),
     "history": (5.0, folders.tend_history),
-    "mirrors": (5.0, mirrors.round),
-    "subscriptions": (5.0, subscriptions.round),
+    "feed readers": (5.0, feed_readers.round),
     "room": (1.0, space.round),
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, clock.advance_time),
@@ -127,8 +125,8 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        kinds = ProblemKind.MIRROR, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
-        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED, *subscriptions.KINDS):
+        kinds = *feed_readers.KINDS, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
+        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()

@@ -1,21 +1,47 @@
-"""Alarms about mirrors.  A mirror's name often tells its folder, so only those who may list that are shown them."""
+"""Alarms about those who follow a feed and fall behind: mirrors, and the targets of bucket notifications.
+
+A mirror's name often tells its folder, so only those who may list that are shown its alarms.
+"""
 
 from __future__ import annotations
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables.clock import DAY_MS, age_ms
 from dfs.metaserver.tables.mirrors import list_mirrors
+from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.subscriptions import Progress, progress
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
 
+LATE_MS = 300_000  # that events may wait for their target
+KINDS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
+
 
 async def round(leader: Leader) -> bool:
     services = leader.services
-    mirrors = await services.database.look(list_mirrors, services.wall_ms(), leader.now_ms())
+    mirrors, targets = await services.database.look(_look, services.wall_ms(), leader.now_ms())
     if leader.active:
         found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
+        _judge_targets(leader, targets)
     return False
+
+
+def _look(store: IKeyValueStore, wall_ms: int, time_ms: int) -> tuple[list[MirrorLag], list[Progress]]:
+    return list_mirrors(store, wall_ms, time_ms), progress(store)
+
+
+def _judge_targets(leader: Leader, targets: list[Progress]) -> None:
+    now_ms, late, lost = leader.now_ms(), {}, {}
+    for folder, target, oldest, missed_ms in targets:
+        if oldest and age_ms(oldest, now_ms) > LATE_MS:
+            late[target] = f"events have waited for the target {target} for more than {LATE_MS // 60_000} minutes"
+        if missed_ms and now_ms < missed_ms + DAY_MS:
+            lost[folder] = f"the feed of {quoted(folder)} has dropped changes before the target {target} got them"
+    leader.services.alarms.replace(ProblemKind.EVENTS_LATE, late)
+    leader.services.alarms.replace(ProblemKind.EVENTS_LOST, lost, {folder: folder for folder in lost})
 
 
 def _alarm(found: MirrorLag) -> str:
