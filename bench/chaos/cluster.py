@@ -8,6 +8,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -99,12 +100,27 @@ class Cluster(Laboratory):
 
     # ---- machines
 
+    def home_of(self, name: str) -> str:
+        """All that a machine keeps outside its disks."""
+        return f"{self.folder}/home-{name}"
+
     def _home(self, name: str) -> dict[str, str]:
-        return dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "DFS_STATE"), f"{self.folder}/home-{name}")
+        return dict.fromkeys(("HOME", "XDG_CONFIG_HOME", "DFS_STATE"), self.home_of(name))
 
     def new_disk(self) -> LoopDisk:
         self._disks_made += 1
         return self.disk(f"disk{self._disks_made}")
+
+    def copy_disks(self, disks: list[LoopDisk]) -> list[LoopDisk]:
+        """Snapshots of one moment, each mounted at a path of its own.  The originals may be in use."""
+        copies = [self.new_disk() for _ in disks]
+        with ExitStack() as frozen:
+            for disk in disks:
+                frozen.callback(disk.thaw)
+                disk.freeze()
+            for copy, disk in zip(copies, disks, strict=True):
+                copy.copy_from(disk)
+        return copies
 
     def new_machine(self) -> Machine:
         self._machines_made += 1

@@ -1,9 +1,9 @@
 """What is done to the cluster, drawn from a seed.
 
 A *passing* fault destroys nothing that was synced, so the cluster must survive any number of them at once.  A *lasting*
-one destroys data on one disk, or changes the machines.  It begins only when the cluster is whole, and a passing fault
-strikes while the cluster deals with it.  The seed decides the order, the victims and the lengths; the timing is the
-machine's.
+one destroys data on one disk, brings back the past of one machine, or changes the machines.  It begins only when the
+cluster is whole, and a passing fault strikes while the cluster deals with it.  The seed decides the order, the victims
+and the lengths; the timing is the machine's.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from random import Random
 
 from bench.chaos.cluster import Cluster, Machine
 from bench.chaos.rot import flip_bits
+from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.test.harness import require
@@ -75,6 +76,10 @@ class Faults:
             "rot in the tables": partial(self._rot_member, "tables/*/*"),
             "rot in the log": partial(self._rot_member, "raft/log-*"),
             "rot in a disk's key and record": self._rot_records,
+            "rollback of a disk": partial(self._roll_back, is_whole_machine=False),
+            "rollback of a machine": partial(self._roll_back, is_whole_machine=True),
+            "clone beside its original": partial(self._clone, is_beside=True),
+            "clone instead of its original": partial(self._clone, is_beside=False),
             "join and retire": self._replace_machine,
         }
         known = [*self._of_one, *self._of_all, *self._lasting]
@@ -259,6 +264,70 @@ class Faults:
         self._meanwhile()
         cluster.wait_for(lambda: ", ".join(f"{p} is damaged" for p in paths if p.read_bytes() == damaged[p]))
         return bits == len(paths)
+
+    def _roll_back(self, is_whole_machine: bool) -> bool:
+        """To a snapshot that was taken while it ran.  A whole machine also forgets which state it has served."""
+        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
+        disks = list(machine.disks) if is_whole_machine else [self._chance.choice(machine.disks)]
+        home = cluster.home_of(machine.name)
+        resume = self._pause(machine)
+        if is_whole_machine:
+            shutil.copytree(home, f"{home}.snapshot")
+        snapshots = cluster.copy_disks(disks)
+        resume()
+        self._go_on()
+        self._say(f"  {' and '.join(disk.path.name for disk in disks)} of {machine.name}")
+        cluster.stop(machine)
+        for disk, snapshot in zip(disks, snapshots, strict=True):
+            disk.discard()
+            cluster.remount(snapshot, disk.path)
+            machine.disks[machine.disks.index(disk)] = snapshot
+        if is_whole_machine:
+            shutil.rmtree(home)
+            os.rename(f"{home}.snapshot", home)
+        cluster.boot(machine)
+        self._meanwhile()
+        return True
+
+    def _clone(self, is_beside: bool) -> bool:
+        """An older copy of a disk is named for a while.  Beside its original it must be reported and not served.
+        Instead of it, it is served, so the original lacks those changes when it returns."""
+        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
+        own, original = machine.disks, self._chance.choice(machine.disks)
+        (clone,) = cluster.copy_disks([original])
+        self._go_on()
+        self._say(f"  {clone.path.name} is a copy of {original.path.name} of {machine.name}")
+        named = [clone, *(disk for disk in own if is_beside or disk is not original)]
+        self._restart(machine, self._chance.sample(named, len(named)))
+
+        def unreported() -> str:
+            status = cluster.status()
+            served = {(each.get("label") or {}).get("path") for each in status["chunk_servers"]}
+            require(str(clone.path) not in served, f"{clone.path} is served although its original is there")
+            is_reported = status["leader"] and f"{clone.path} " in str(status["health"]["problems"])
+            return "" if is_reported else f"{clone.path} is not reported"
+
+        if is_beside:
+            self._meanwhile()
+            cluster.wait_for(unreported)
+        else:
+            self._go_on()
+        self._restart(machine, own)
+        clone.discard()
+        self._meanwhile()
+        return True
+
+    def _go_on(self) -> None:
+        """Let the clients change things, through a passing fault, until one machine can be spared again."""
+        self._meanwhile()
+        self._cluster.watch(self._chance.uniform(0.5, self._longest))
+        self._cluster.wait_until_whole()
+
+    def _restart(self, machine: Machine, disks: list[LoopDisk]) -> None:
+        self._cluster.wait_until_serving(machine)
+        self._cluster.stop(machine)
+        machine.disks = disks
+        self._cluster.boot(machine)
 
     def _replace_machine(self) -> bool:
         """A fourth machine joins, and one of the others is retired."""

@@ -86,6 +86,13 @@ class LoopDisk:
         self._attach()
         self.mount()
 
+    def copy_from(self, original: LoopDisk) -> None:
+        """Become a copy of a frozen disk, block for block."""
+        self.discard()
+        run("cp", "--sparse=always", original.image, self.image)
+        self._attach()
+        self.mount()
+
     def mount(self) -> None:
         run("mount", "-o", self._options, self.device, self.path)
         self._is_mounted = True
