@@ -72,6 +72,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
     ),
     "users and rights": (
         Row("user", "commands.user:USER", "Add users, change their rights, or revoke their keys."),
+        Row("audit", "commands.audit:AUDIT", "Show who did what, and who was refused."),
         Row("sso", "commands.sso:SSO", "Let people and jobs sign in with an OpenID Connect provider."),
         Row("public", "commands.public:PUBLIC", "Show or change what anyone may do through S3 without a key."),
         Row("cors", "commands.cors:CORS", "Show or change which web pages may use a bucket."),

@@ -66,6 +66,7 @@ from dfs.protocol.messages import (
     DeleteFile,
     Explain,
     Explanation,
+    Facts,
     FileInfo,
     FilePage,
     GetFile,
@@ -82,7 +83,7 @@ from dfs.protocol.messages import (
     TrashPage,
 )
 from dfs.protocol.messages.history import Moment
-from dfs.protocol.security.logins import Login
+from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
 from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
@@ -91,7 +92,8 @@ from dfs.runtime.options import META
 
 PAGE = 1000
 MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
-MAX_TEMPORARY = 256  # the same for temporary keys, which come by thousands
+MAX_TEMPORARY = 256  # the same for temporary keys and guests, who come by thousands
+UNSIGNED = access_key_id(ANONYMOUS)
 CLOSING = 0.5  # seconds that the ends of connections are waited for
 
 
@@ -140,7 +142,8 @@ class BaseClient:
         self._threads = threads
         self._users = Users(context)
         cls = type(self)  # a reference to self would keep displaced clients until the next garbage collection
-        self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: cls(as_user(context, key)))
+        session = lru_cache(MAX_ACTED_FOR)(lambda key: Session(context.runtime.entropy, context.caller.cluster_time_ms))
+        self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key, facts: cls(as_user(context, key, facts, session(key))))
         self._acting_briefly = lru_cache(MAX_TEMPORARY)(self._acting_as.__wrapped__)
         self._requests = SharedRequests(context)
         self._recipes = RecipeQueue(self._requests)
@@ -190,12 +193,15 @@ class BaseClient:
         context.caller.reconnect()
         context.pool.forget_ticket()
 
-    def acting_as(self, access_key_id: str | None) -> Self:
+    def acting_as(self, access_key_id: str | None, facts: Facts | None = None) -> Self:
         """For gateways: a client with the rights of this key's user, or of a guest if the key is None.  It shares the
         connections of this client, so do not enter or close it.  Name a temporary key by its session token.
-        Raises PermissionDenied."""
-        is_temporary = access_key_id and "~" in access_key_id  # only a session token has one
-        return cast(Self, (self._acting_briefly if is_temporary else self._acting_as)(access_key_id))
+        Raises PermissionDenied.
+
+        :param facts: of the gateway's client.  Without them, a condition on them allows nothing and denies.
+        """
+        is_brief = access_key_id is None or "~" in access_key_id or access_key_id == UNSIGNED  # a token has a ~
+        return cast(Self, (self._acting_briefly if is_brief else self._acting_as)(access_key_id, facts))
 
     def at(self, moment: Moment) -> Self:
         """A client that reads and lists all names as they were at a moment, which ``fs.history.moment`` finds.  It

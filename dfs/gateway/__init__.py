@@ -8,6 +8,8 @@ sso/         STS, and signing in with OpenID Connect
 console/     the web console and the metrics
 notify/      notifications of problems, by webhook or command
 spread/      further processes for a busy gateway of `dfs serve`
+origin       the address of a client, also behind a proxy
+refusals     wrong secrets: told to the audit log, and slowed
 probes       /health
 services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways

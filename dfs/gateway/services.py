@@ -15,9 +15,11 @@ from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
 from dfs.gateway.memory import DEFAULT_MEMORY, Memory
+from dfs.gateway.refusals import Refusals
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
+from dfs.runtime.address import Networks
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 
@@ -50,6 +52,7 @@ class GatewayConfig:
     disk_keys: DiskKeys | None = None
     console: str = ""
     website_domains: tuple[str, ...] = ()
+    trusted_proxies: Networks = ()
     has_public_metrics: bool = False  # those of dfs.gateway.minio.metrics
     is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
@@ -82,6 +85,7 @@ class Services:
         self.config, self.runtime = config, runtime
         self.memory = Memory(runtime.reactor, config.memory, ledger)
         self.ledger = self.memory.ledger
+        self.refusals = Refusals(self)
         self.observers: list[Callable[[Exchange], None]] = []
         self.listeners = 0
         self._client: Client | None = None
@@ -133,6 +137,7 @@ class Services:
         self._next_check = now + KEY_CHECK
 
     async def close(self) -> None:
+        self.refusals.stop()
         if self._client is not None:
             await close_queues(self.runtime.reactor)  # the recipes of what was completed in the names of users
             await self._client.close()

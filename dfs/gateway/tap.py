@@ -21,7 +21,7 @@ from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
-from dfs.runtime.address import parse_domains
+from dfs.runtime.address import parse_domains, parse_networks
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
@@ -56,6 +56,7 @@ class Options(DaemonOptions):
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET; separate several by commas."],
         ["website-domain", None, None, "Serve websites, and nothing else, as BUCKET.DOMAIN; several by commas."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
+        ["trusted-proxy", None, None, "Believe X-Forwarded-For and -Proto from these addresses or networks."],
         ["minio-metrics", None, "jwt", "Who gets /minio/v2/metrics/cluster: jwt, for mc's token, or public."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
         ["ledger", None, None, "Given by `dfs serve`: what this process shares with its other gateway processes."],
@@ -78,6 +79,7 @@ class Options(DaemonOptions):
             has_public_metrics=self["minio-metrics"] == "public",
             domains=parse_domains(self["domain"]) if self["domain"] else (),
             website_domains=parse_domains(self["website-domain"]) if self["website-domain"] else (),
+            trusted_proxies=parse_networks(self["trusted-proxy"]) if self["trusted-proxy"] else (),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),

@@ -36,8 +36,9 @@ from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import TAIL, CopyFolder, CopySource, LocalCopy
-from dfs.protocol.messages import Access, Right, Source
+from dfs.protocol.messages import ADMIN, Right, Source
 from dfs.protocol.redundancy import follows_policy
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
@@ -126,17 +127,14 @@ class Files:
         self._copies = CopyFolder(threads, options.folder)
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
-        self._access: Access | None = None
+        self._user: Principal | None = None
 
     async def check_writable(self, name: str) -> None:
         """The cluster would refuse only the ``close``, whose errors many programs ignore.  Raises EACCES."""
-
-        def may(access: Access | None) -> bool:
-            return access is not None and (not access.protected or access.user.may(Right.WRITE, name))
-
-        if not may(self._access):
-            self._access = await self._client.users.whoami()
-            if not may(self._access):
+        if self._user is None or not self._user.may(Right.WRITE, name):
+            access = await self._client.users.whoami()
+            self._user = Principal.of(access) if access.protected else Principal(ADMIN)
+            if not (self._user.may(Right.WRITE, name) or self._user.uses_tags):
                 raise refusal(errno.EACCES)
 
     async def open(self, inode: Inode, flags: int, is_fresh: bool = False) -> Handle:

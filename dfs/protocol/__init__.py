@@ -7,11 +7,13 @@
     connection     one open connection: frames, Hello, requests, streams of blocks, transports
     counters       requests, errors and latencies of a server
     security       the cluster's key, grants and orders under their MACs
+    rights         the judge of rights
     messages       every message, its bytes and its code; errors as bytes
     interfaces     what a server provides to a connection, and a connection to a server
     limits         every bound
     redundancy     copies and erasure codes: schemes, shards, what fits a cluster
     values         ids, grants, targets: what messages, tables and files on disk share
+    patterns       names with wildcards
     errors         one class a code, with its advice to the caller
 
 Each knows only those below it.  Beside them are blocks (a chunk's bytes cut into checksummed blocks), digests

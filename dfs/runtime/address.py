@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any
 
 from attrs import frozen
@@ -108,3 +109,14 @@ def parse_domains(text: str) -> tuple[str, ...]:
     if len(domains) > MAX_DOMAINS:
         raise SettingError(f"give at most {MAX_DOMAINS} domains")
     return domains
+
+
+Networks = tuple[IPv4Network | IPv6Network, ...]
+
+
+def parse_networks(text: str) -> Networks:
+    """IP addresses or networks that are separated by commas.  Raises SettingError."""
+    try:
+        return tuple(ip_network(word.strip(), strict=False) for word in text.split(","))
+    except ValueError:
+        raise SettingError(f"{text!r} is not a list of IP addresses or networks, as in 127.0.0.1,10.0.0.0/8") from None

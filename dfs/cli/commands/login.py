@@ -22,6 +22,7 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, show_time
 from dfs.client import logins
 from dfs.client.logins import Login
+from dfs.protocol.rights.statements import as_permits
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
@@ -66,6 +67,9 @@ def peek_stdin() -> bytes:
     return b""
 
 
+BY_PATTERNS = "what patterns and conditions decide (`dfs user why` tells)"
+
+
 async def login(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """A new login is saved only once the cluster has accepted it.  One on stdin with --show or --s3 is not saved."""
     new: Login | None = options.login
@@ -90,7 +94,9 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
         print_json(describe(access.user))
     else:
         where = ",".join(addresses) + _until(client.login)
-        print(f"logged in as {access.user.name} at {where}; rights: {rights(access.user)}")
+        statements = [each for layer in access.layers for each in layer.statements]
+        more = "" if as_permits(each for each in statements if not each.is_rule)[2] else f", and {BY_PATTERNS}"
+        print(f"logged in as {access.user.name} at {where}; rights: {rights(access.user)}{more}")
     return 0
 
 

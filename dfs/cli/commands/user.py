@@ -13,10 +13,11 @@ from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.commands.rights import GROUP, WHY
 from dfs.cli.commands.status import AT_REST, OPEN
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.users import show_permits, show_rule
+from dfs.client.admin.users import Users, parse_policy, show_permits, show_rule
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.iam.policies import policy_text
@@ -44,10 +45,10 @@ def _given(**fields: object) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value}
 
 
-def rights(user: User, terms: UserTerms = NO_TERMS) -> str:
+def rights(user: User, terms: UserTerms = NO_TERMS, groups: tuple[str, ...] = ()) -> str:
     """For people."""
     words = ["gateway"] * user.gateway + [*map(show_rule, user.rules), *show_permits(user)]
-    words += [f"policy {name}" for name in terms.policies]
+    words += [f"policy {name}" for name in terms.policies] + [f"group {name}" for name in groups]
     return "(disabled) " * terms.disabled + ("everything" if user.admin else printable(" ".join(words)) or "none")
 
 
@@ -72,9 +73,12 @@ def s3_exports(login: Login) -> str:
 async def user(client: Client, options: argparse.Namespace) -> int:
     """`dfs user`."""
     users = client.users
+    if options.action in ("list", "key", "enable", "disable", "revoke"):
+        own = (await users.whoami()).user
+        users = users.only(own.name) if not own.admin and options.user == own.name else users
     match options.action:
         case "list":
-            _show_accounts(await users.list(), options.json)
+            _show_accounts([await users.get(options.user)] if options.user else await users.list(), options.json)
         case "add":
             allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
             if not (allow or admin or gateway or options.policy):
@@ -90,19 +94,19 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             )
             _show_login(await adding, options)
         case "key":
-            settings = KeySettings(KeyTerms(options.policy or ""))
+            settings = KeySettings(KeyTerms(options.policy or ""), 0, options.own_policy)
             _show_login(await users.new_key(options.user, options.seconds, options.s3_keys, settings), options)
         case "change":
             await _change(client, options)
         case "enable" | "disable":
             is_on = options.action == "enable"
-            await users.enable(options.user, None if options.key is None else await _key(client, options.key), is_on)
+            await users.enable(options.user, None if options.key is None else await _key(users, options.key), is_on)
             what = f"{options.key} of {options.user}" if options.key else options.user
             _say(
                 options, {"user": options.user, "key": options.key, "disabled": not is_on}, f"{options.action}d {what}"
             )
         case "revoke":
-            await users.revoke(options.user, None if options.key is None else await _key(client, options.key))
+            await users.revoke(options.user, None if options.key is None else await _key(users, options.key))
             text = f"revoked {options.key or 'all keys'} of {options.user}"
             _say(options, {"user": options.user, "revoked": options.key or "all"}, text)
         case "remove":
@@ -152,11 +156,15 @@ def _read_document(options: argparse.Namespace) -> None:
     if not options.policy and (options.allow or options.file is not None or options.off):
         raise UsageError("name the policy", "as in `dfs user policy reports --allow reports/:read,list`")
     if options.file is not None:
-        try:
-            with open(options.file, "rb") as file:
-                options.allow = file.read(MAX_POLICY_TEXT + 1)
-        except OSError as error:
-            raise UsageError(f"cannot read {options.file}: {error.strerror}", "") from None
+        options.allow = _document(options.file)
+
+
+def _document(path: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            return file.read(MAX_POLICY_TEXT + 1)
+    except OSError as error:
+        raise UsageError(f"cannot read {path}: {error.strerror}", "") from None
 
 
 def _policy_name(text: str) -> str:
@@ -165,9 +173,9 @@ def _policy_name(text: str) -> str:
     return text
 
 
-async def _key(client: Client, text: str) -> int:
+async def _key(users: Users, text: str) -> int:
     if is_chosen(text):
-        for account in await client.users.list():
+        for account in await users.list():
             for key in account.keys:
                 if key.access_key == text:
                     return key.number
@@ -222,9 +230,10 @@ def _show_accounts(accounts: list[Account], as_json: bool) -> None:
                 | _given(chosen_id=key.access_key, **asdict(key.terms))
                 for key in account.keys
             ]
-            print_json({**describe(account.user, account.terms), "keys": keys})
+            print_json({**describe(account.user, account.terms), **_given(groups=account.groups), "keys": keys})
         shown = ["from the cluster's key"] * (account.user == ADMIN) + [*map(_show_key, account.keys)]
-        rows.append((account.user.name, rights(account.user, account.terms), ", ".join(shown) or "none"))
+        held = rights(account.user, account.terms, account.groups)
+        rows.append((account.user.name, held, ", ".join(shown) or "none"))
     if not as_json:
         print(table(rows))
 
@@ -317,9 +326,22 @@ def _add_user_flags(parser: Parser) -> None:
 def _user_key_flags(parser: Parser) -> None:
     _user_flags(parser)
     _new_key_flags(parser)
-    parser.add_argument(
+    limit = parser.add_mutually_exclusive_group()
+    limit.add_argument(
         "--policy", type=_policy_name, metavar="NAME", help="the key may do only what this policy allows too"
     )
+    limit.add_argument("--allow", action="append", metavar="PREFIX:RIGHTS", help="or these rules; can be repeated")
+    limit.add_argument("--file", metavar="FILE", help="or this IAM document")
+
+
+def _read_key(options: argparse.Namespace) -> None:
+    _read_secret(options)
+    allow = options.allow if options.file is None else _document(options.file)
+    options.own_policy = None if allow is None else parse_policy("", allow)
+
+
+def _list_flags(parser: Parser) -> None:
+    parser.add_argument("user", nargs="?", help="only this user; users who are no admins name themselves")
 
 
 def _change_flags(parser: Parser) -> None:
@@ -369,7 +391,7 @@ def _check_protect(options: argparse.Namespace) -> None:
 
 PROTECT = Command(protect, _protect_flags, _check_protect)
 USER = (
-    Action("list", "List the users with their rights and keys.", Command(user)),
+    Action("list", "List the users with their rights and keys.", Command(user, _list_flags)),
     Action(
         "add",
         "Create a user, and print the login and the S3 keys.",
@@ -378,14 +400,16 @@ USER = (
     Action("change", "Change a user's rights. --allow replaces all rules.", Command(user, _change_flags)),
     Action(
         "key",
-        "Create another login for a user. The older ones keep working.",
-        Command(user, _user_key_flags, before=_read_secret),
+        "Create another login for a user, or for yourself. The older ones keep working.",
+        Command(user, _user_key_flags, before=_read_key),
     ),
     Action(
         "policy",
         "List, set or remove named policies. A change applies to all who have the policy.",
         Command(policy, _policy_flags, before=_read_document),
     ),
+    Action("group", "List or change groups. Their members have their policies.", GROUP),
+    Action("why", "Tell whether a request is allowed, and which statement decides.", WHY),
     Action("disable", "Stop a user or a key from working, until it is enabled.", Command(user, _enable_flags)),
     Action("enable", "Let a disabled user or key work again.", Command(user, _enable_flags)),
     Action("revoke", "Revoke a user's keys at once. The user and the rights remain.", Command(user, _revoke_flags)),

@@ -15,12 +15,13 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.output import count, print_json, printable, table
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest, FileExists, FileNotFound
 from dfs.client.expiry import describe_filter, older_than, parse_tag, with_expiry, with_ids, without_expiry
 from dfs.client.folders import Folder, under
 from dfs.protocol.errors import Unavailable
-from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Right, Usage
+from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FileInfo, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
 
@@ -81,7 +82,7 @@ async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
     """None where the kept sums do not tell: below a top folder, or for a user who may list only a part of one."""
     if folder != top_folder(folder):
         return None
-    prefixes = (await client.users.whoami()).user.prefixes(Right.LIST) if client.login else ("",)
+    prefixes = (await principal_of(client.users)).visible.shown if client.login else ("",)
     if not folder:
         is_whole = all(prefix == top_folder(prefix) for prefix in prefixes)
         return [each async for each in client.folders.usage()] if is_whole else None

@@ -18,6 +18,7 @@ from dfs.cli.history.snapshots import schedules_document, schedules_text
 from dfs.cli.history.versions import STATES
 from dfs.cli.output import count, printable, table
 from dfs.cli.output import show_time as utc_time
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.times import show_time
 from dfs.protocol.messages import Right
@@ -45,7 +46,7 @@ async def show(client: Client, options: argparse.Namespace) -> int:
         ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the window and the snapshots"),
         ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_bytes)}"),
     ]
-    sees_all = (await client.users.whoami()).user.may(Right.LIST, folder)
+    sees_all = (await principal_of(client.users)).may(Right.LIST, folder)
     rows += held if sees_all else [("held", "shown only to those who may list the whole folder")]
     return report(
         options,

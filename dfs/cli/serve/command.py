@@ -32,7 +32,7 @@ from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
-from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains
+from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains, parse_networks
 from dfs.runtime.capacity import usable_memory
 from dfs.runtime.container import platform
 from dfs.runtime.errors import SettingError
@@ -117,6 +117,13 @@ def _gateway_processes(text: str) -> str:
     return _processes(text, 16)
 
 
+def _networks(text: str) -> str:
+    try:
+        return ",".join(map(str, parse_networks(text)))
+    except SettingError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
 def _readers(text: str) -> str:
     if text.lower() not in ("jwt", "public"):
         raise argparse.ArgumentTypeError(f"{text!r} is neither jwt nor public")
@@ -155,6 +162,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "console": _door,
     "external_url": str,
     "minio_metrics": _readers,
+    "trusted_proxy": _networks,
     "website_domain": _domains,
 }
 """Flags that may be given as DFS_ADDRESS and so on."""
@@ -178,6 +186,12 @@ def _flags(parser: Parser) -> None:
     add("--external-url", metavar="URL", help="the address that people and S3 clients use (DFS_EXTERNAL_URL)")
     add("--domain", type=_domains, action="append", help="serve buckets as BUCKET.DOMAIN too; repeatable (DFS_DOMAIN)")
     add("--website-domain", type=_domains, help="serve buckets as websites at BUCKET.DOMAIN (DFS_WEBSITE_DOMAIN)")
+    add(
+        "--trusted-proxy",
+        metavar="IP[/BITS],...",
+        type=_networks,
+        help="believe X-Forwarded-For and X-Forwarded-Proto from these (DFS_TRUSTED_PROXY)",
+    )
     add("--minio-metrics", metavar="jwt|public", type=_readers, help="who gets MinIO's metrics (DFS_MINIO_METRICS)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
@@ -324,7 +338,7 @@ def doors_of(
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
-    names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics"
+    names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics", "trusted_proxy"
     flags = {name.replace("_", "-"): getattr(options, name) for name in names}
     if console != http:
         if reason := why_not_free(console):

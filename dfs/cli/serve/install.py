@@ -44,7 +44,7 @@ USER = "dfs"
 ADD_USER = ("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
 KEPT_FLAGS = (
     "address", "gateway", "https", "console", "cert", "cert_key", "external_url", "name", "meta", "metadata",
-    "processes", "gateway_processes", "domain", "website_domain", "minio_metrics",
+    "processes", "gateway_processes", "domain", "website_domain", "minio_metrics", "trusted_proxy",
 )  # fmt: skip
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
 UNIT = """{mark}

@@ -7,23 +7,29 @@ import hmac
 import re
 import shlex
 from base64 import b64encode
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
+from typing import Any
 
 from attrs import evolve
 
+from dfs.client.admin.audit import audit_lines
 from dfs.client.context import Context
-from dfs.client.errors import BadName, BadRequest, FileNotFound, PreconditionFailed
-from dfs.client.iam.policies import action_names, combined, exact_policy
+from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, PreconditionFailed
+from dfs.client.iam.policies import exact_policy, policy_of
 from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.permits import MAX_ATTACHED, actions_of, policy_of_key
+from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, actions_of, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
+from dfs.protocol.rights.actions import action_names, one_action
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.statements import show_statement
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token
 from dfs.protocol.security.logins import access_key_id as id_of
@@ -62,8 +68,10 @@ def show_rule(rule: Rule) -> str:
 
 def show_permits(holder: User | m.NamedPolicy) -> list[str]:
     """Format permits for display: each as a rule if an equivalent one exists, or else as S3 actions."""
+    if statements := getattr(holder, "statements", ()):
+        return [f"{show_statement(each)};" for each in statements]
     found = []
-    for permit in holder.allowed:
+    for permit in (each for each in holder.allowed if each.actions):
         same = [rights for rights in range(1, 2 * Right.MANAGE) if actions_of(rights) == permit.actions]
         found.append(show_rule(Rule(permit.prefix, same[0])) if same else _show_permit(permit))
     return found + [f"not {_show_permit(permit)}" for permit in holder.denied]
@@ -73,6 +81,11 @@ def _show_permit(permit: m.Permit) -> str:
     return f"{permit.prefix or '*'}:{','.join(name.removeprefix('s3:') for name in action_names(permit.actions))}"
 
 
+async def principal_of(users: Users) -> Principal:
+    """The rights of a client, for a door that foresees the cluster's answer."""
+    return Principal.of(await users.whoami())
+
+
 def _rules(allow: Allow) -> tuple[Rule, ...]:
     rules = [allow] if isinstance(allow, str) else allow
     return tuple(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules)
@@ -80,19 +93,20 @@ def _rules(allow: Allow) -> tuple[Rule, ...]:
 
 def _attached(names: Iterable[str]) -> tuple[str, ...]:
     if len(found := {names} if isinstance(names, str) else set(names)) > MAX_ATTACHED:
-        raise BadRequest(f"a user may have {MAX_ATTACHED} policies", "put several of them into one")
+        raise BadRequest(f"a user or a group may have {MAX_ATTACHED} policies", "put several of them into one")
     return tuple(sorted(found))
 
 
-def _policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
-    return exact_policy(name, allow) if isinstance(allow, bytes) else combined(User(name, merged(_rules(allow))))
+def parse_policy(name: str, allow: Allow | bytes) -> m.NamedPolicy:
+    """A policy of rules, or of the bytes of an IAM document.  Raises BadRequest."""
+    return exact_policy(name, allow) if isinstance(allow, bytes) else policy_of(User(name, merged(_rules(allow))))
 
 
 def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) -> m.KeyWish:
     """Build the request for a temporary key.  Raises BadRequest."""
     check_length("label", label, MAX_LABEL)
     lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
-    return m.KeyWish(lifetime_ms, label, None if allow is None else _policy("", allow))
+    return m.KeyWish(lifetime_ms, label, None if allow is None else parse_policy("", allow))
 
 
 async def issued(context: Context, request: m.GetTemporaryKey | m.AdmitPerson) -> Login:
@@ -105,19 +119,63 @@ class Users:
     """Manage users, keys and rights.  Every call may raise PermissionDenied, and FileNotFound for an unknown user.
     Lifetimes are in seconds."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, only: str = "") -> None:
+        self._context, self._only = context, only
         self._signing_keys: dict[object, tuple[float, str, bytes]] = {}
 
     async def whoami(self) -> m.Access:
         """This client's user and rights, and whether the cluster is protected."""
         return await self._context.ask(m.GetAccess(), m.Access)
 
+    def only(self, name: str) -> Users:
+        """These calls as they see one user.  So a user who is no admin can list, add, change and revoke their keys."""
+        return Users(self._context, name)
+
+    async def whose(self, word: str) -> tuple[str, int | None]:
+        """The user and the key that a name or an access key stands for, for :meth:`why`."""
+        own = (await self.whoami()).user
+        if not own.admin and word == own.name:
+            return "", None
+        for account in await self.list() if word != m.GUEST.name else ():
+            for key in account.keys:
+                if word in (key.access_key, id_of(key.number)):
+                    return account.user.name, key.number
+        return word, None
+
+    def audit(
+        self, user: str = "", name: str = "", since: datetime | None = None,
+        missed: Callable[[str, DFSError], None] | None = None,
+    ) -> AsyncIterator[dict[str, Any]]:  # fmt: skip
+        """The lines of the audit logs of all metadata servers, oldest first.
+
+        :param user: only the lines of this user or access key.
+        :param name: only those about names that begin so.
+        :param missed: is told of a server whose lines are missing.  By default its error is raised.
+        """
+        return audit_lines(self._context, user, name, since, missed)
+
+    async def why(
+        self, action: str, name: str, *, user: str = "", key: int | None = None, facts: m.Facts | None = None,
+        delimiter: str = "",
+    ) -> m.Decision:  # fmt: skip
+        """Whether an action such as ``s3:GetObject`` is allowed on a name, and the statement that decides.
+
+        :param user: by default this client with its key.  Only an admin may ask about others, and about ``guest``.
+        :param facts: of the request, for conditions.
+        """
+        actions = one_action(action)
+        if not actions & ON_OBJECTS and "/" not in name:
+            name += "/"
+        check_name(name)
+        request = m.CheckAccess(user, key, actions, name, delimiter, facts or m.Facts())
+        return await self._context.ask(request, m.Decision)
+
     async def list(self) -> builtins.list[m.Account]:
         """All users by name, with their keys; never with secrets."""
         found: builtins.list[m.Account] = []
         while True:
-            page = await self._context.ask(m.ListUsers(found[-1].user.name if found else ""), m.AccountPage)
+            after = found[-1].user.name if found else ""
+            page = await self._context.ask(m.ListUsers(after, self._only), m.AccountPage)
             if not page.accounts:
                 return found
             found += page.accounts
@@ -126,7 +184,7 @@ class Users:
         """One user, with keys and terms."""
         after = name[:-1]
         while is_user_name(name) and after < name:
-            page = (await self._context.ask(m.ListUsers(after), m.AccountPage)).accounts
+            page = (await self._context.ask(m.ListUsers(after, self._only), m.AccountPage)).accounts
             for account in page:
                 if account.user.name == name:
                     return account
@@ -246,7 +304,7 @@ class Users:
         """Replace the settings of a user's key.  Another ``secret`` for its chosen access key also ends its login."""
         if secret is not None and not key.access_key:
             raise BadRequest("only an access key of your own choice can get another secret", "create a new key")
-        if secret is not None and not await self.has_secret(key.access_key, secret):
+        if secret is not None and (self._only or not await self.has_secret(key.access_key, secret)):
             await self._add_key(User(name), None, None, (key.access_key, secret), settings, key)
         else:
             await self._context.mutate(lambda operation: m.ChangeKey(operation, name, settings, key), m.Done, False)
@@ -285,7 +343,7 @@ class Users:
         raise FileNotFound(f"there is no policy {name!r}", "`dfs user policy` lists them")
 
     async def _policies(self, after: str) -> tuple[m.NamedPolicy, ...]:
-        return (await self._context.ask(m.ListNamedPolicies(after), m.NamedPolicyPage)).policies
+        return (await self._context.ask(m.ListNamedPolicies(after, self._only), m.NamedPolicyPage)).policies
 
     async def set_policy(self, name: str, allow: Allow | bytes | m.NamedPolicy) -> m.NamedPolicy:
         """Create or replace a named policy, from rules or from the bytes of an IAM document.  It applies at once to
@@ -293,7 +351,7 @@ class Users:
 
         :raises BadRequest: the document cannot be enforced exactly.  The message names the statement.
         """
-        policy = evolve(allow, name=name) if isinstance(allow, m.NamedPolicy) else _policy(name, allow)
+        policy = evolve(allow, name=name) if isinstance(allow, m.NamedPolicy) else parse_policy(name, allow)
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, False), m.Done, False)
         return policy
 
@@ -301,6 +359,38 @@ class Users:
         """Remove a named policy.  Raises FileNotFound, or BadRequest while a user or a key has it."""
         policy = m.NamedPolicy(name)
         await self._context.mutate(lambda operation: m.SetNamedPolicy(operation, policy, True), m.Done, False)
+
+    async def groups(self) -> builtins.list[m.Group]:
+        """All groups by name."""
+        found: builtins.list[m.Group] = []
+        while page := (await self._context.ask(m.ListGroups(found[-1].name if found else ""), m.GroupPage)).groups:
+            found += page
+        return found
+
+    async def group(self, name: str) -> m.Group:
+        """Look up a group.  Raises FileNotFound."""
+        for group in await self.groups():
+            if group.name == name:
+                return group
+        raise FileNotFound(f"there is no group {name!r}", "`dfs user group` lists them")
+
+    async def change_group(
+        self, name: str, *, add: Iterable[str] = (), drop: Iterable[str] = (), attach: Iterable[str] = (),
+        detach: Iterable[str] = (), disabled: bool | None = None, create: bool = False, origin: str = "",
+    ) -> None:  # fmt: skip
+        """Add and drop members, attach and detach policies, or disable a group, all in one step.  Its members have its
+        policies.  While it is disabled, none of their keys works.
+
+        :param create: create the group if there is none.
+        :param origin: for imports: where the group comes from.
+        """
+        added, dropped = (tuple(sorted({each} if isinstance(each, str) else {*each})) for each in (add, drop))
+        change = added, dropped, _attached(attach), _attached(detach), disabled, origin, create
+        await self._context.mutate(lambda operation: m.ChangeGroup(operation, name, *change), m.Done, False)
+
+    async def remove_group(self, name: str) -> None:
+        """Remove a group.  Raises FileNotFound, or BadRequest while it has members."""
+        await self._context.mutate(lambda operation: m.RemoveGroup(operation, name), m.Done, False)
 
     async def import_notes(self, prefix: str) -> dict[str, str]:
         """For `dfs import`: the values of its notes, by the rest of their subjects."""
@@ -417,6 +507,10 @@ class Users:
         request = m.CheckSignature(access_key_id, text, "", sha512=signature)
         return (await self._context.ask(request, m.SignatureChecked)).matches
 
+    async def report_refusals(self, refusals: Iterable[m.GatewayRefusal], left_out: int) -> None:
+        """For gateways: tell the audit log what the gateway has refused by itself."""
+        await self._context.ask(m.ReportRefusals(tuple(refusals), left_out), m.Done)
+
     async def body_key(self, access_key_id: str, salt: bytes, is_argon2: bool) -> bytes:
-        """For gateways that act as an admin: the key with which `mc` encrypts a body under that admin's secret."""
+        """For gateways that act as a user: the key with which `mc` encrypts a body under that user's secret."""
         return (await self._context.ask(m.GetBodyKey(access_key_id, salt, is_argon2), m.SigningKey)).key

@@ -11,26 +11,25 @@ from dfs.client.context.any_member import AnyMember
 from dfs.client.context.context import Context
 from dfs.client.context.session import Session
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.messages import table
+from dfs.protocol.messages import Facts, table
 from dfs.protocol.security.logins import key_and_token
 
 
 class _UserCaller:
     """A LeaderCaller that sends each request within an AsUser."""
 
-    def __init__(self, caller: LeaderCaller, key: int | None, token: bytes) -> None:
-        self._caller, self._key, self._token = caller, key, token
+    def __init__(self, caller: LeaderCaller, key: int | None, token: bytes, facts: Facts | None) -> None:
+        self._caller, self._key, self._token, self._facts = caller, key, token, facts
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._caller, name)
 
     def call(self, request: object, *arguments: Any, **options: Any) -> Deferred[object]:
-        return self._caller.call(table.wrap(self._key, request, self._token), *arguments, **options)
+        return self._caller.call(table.wrap(self._key, request, self._token, self._facts), *arguments, **options)
 
 
-def as_user(context: Context, key: str | None) -> Context:
+def as_user(context: Context, key: str | None, facts: Facts | None, session: Session) -> Context:
     """A copy of the context that acts as the user of an access key id or session token, or as a guest for None."""
     number, token = (None, b"") if key is None else key_and_token(key)
-    caller: Any = _UserCaller(context.caller, number, token)
-    session = Session(context.runtime.entropy, caller.cluster_time_ms)
+    caller: Any = _UserCaller(context.caller, number, token, facts)
     return evolve(context, caller=caller, session=session, any_member=context.any_member and AnyMember(caller))

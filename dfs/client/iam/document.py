@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import Any
 
 from dfs.protocol.errors import BadRequest
@@ -12,7 +11,6 @@ from dfs.protocol.messages.public import MAX_POLICY
 ARN = "arn:aws:s3:::"
 VERSIONS = ("2012-10-17", "2008-10-17")
 MAX_DEPTH = 16
-NOT_IN_A_PREFIX = re.compile("[*?\0\ud800-\udfff]|\\$\\{")
 
 
 class BadPolicy(BadRequest):
@@ -25,10 +23,6 @@ class PolicyTooLarge(BadPolicy):
 
 class UnsupportedPolicy(BadPolicy):
     """A policy that dfs cannot enforce exactly."""
-
-
-def unsupported(what: str, instead: str) -> UnsupportedPolicy:
-    return UnsupportedPolicy(f"dfs does not support {what}; {instead}")
 
 
 def shown(value: object) -> str:
@@ -61,17 +55,6 @@ def strings(value: object, what: str) -> list[str]:
     if not values or not all(isinstance(each, str) for each in values):
         raise BadPolicy(f"{what} must be a string or a list of strings")
     return values
-
-
-def listed(condition: object) -> list[str]:
-    """The prefixes of a condition on listings.  Who may list with a prefix sees all names that begin with it, so both
-    operators give the same right."""
-    match condition:
-        case {"StringEquals": {"s3:prefix": values, **others}, **rest} if not others and not rest:
-            return strings(values, "s3:prefix")
-        case {"StringLike": {"s3:prefix": values, **others}, **rest} if not others and not rest:
-            return [each.rstrip("*") for each in strings(values, "s3:prefix")]
-    raise unsupported(f"the Condition {shown(condition)}", "only one StringEquals or StringLike on s3:prefix works")
 
 
 def json_text(encoded: bytes) -> str:

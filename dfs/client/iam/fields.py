@@ -49,6 +49,11 @@ class Fields:
     def texts(self, key: str) -> list[str]:
         return [self._checked(key, each) for each in self._get(key, list)]
 
+    def flag(self, key: str) -> bool:
+        if not isinstance(value := self._values.get(key) or False, bool):
+            raise self._wrong(key, "true or false")
+        return value
+
     def number(self, key: str) -> int:
         if not 0 <= (number := self._get(key, int)) < 1 << 63:
             raise self._wrong(key, "a number that is not negative and has at most 63 bits")

@@ -1,37 +1,37 @@
-"""Bucket policies as rules for guests, and back.  Pure.
+"""The policy of a bucket as rules or statements for everyone, and back.  Pure.
 
-Only what the cluster's rights can keep exactly is accepted: ``Allow`` for everyone, by prefix.  Anything else is
-refused, with the statement that is at fault.  So a policy never grants more than it says.  A pattern such as
-``s3:Get*`` grants those of the actions here that it matches, and guests reach no version.
+It can allow only to get, list, put and delete objects.  A pattern such as ``s3:Get*`` grants those of these actions
+that it matches, and guests reach no version.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from typing import Any
 
+from attrs import evolve
+
 from dfs.client.iam.document import (
     ARN,
-    NOT_IN_A_PREFIX,
     VERSIONS,
     BadPolicy,
     PolicyTooLarge,
+    UnsupportedPolicy,
     json_text,
-    listed,
     shown,
     statements_of,
     strings,
-    unsupported,
 )
-from dfs.client.iam.policies import translate
-from dfs.protocol.messages import Action, PublicPolicy, Right, Rule
-from dfs.protocol.messages.permits import ATTRIBUTES, OWN_NAME
+from dfs.client.iam.statement import Gap, ParsedStatement, check_size, written
+from dfs.protocol.messages import Action, PublicPolicy, Right, Rule, Statement
+from dfs.protocol.messages.permits import ATTRIBUTES
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import MAX_RULE_BYTES, MAX_RULES
+from dfs.protocol.patterns import OWN_NAME, Pattern
+from dfs.protocol.rights.statements import as_permits, completed, public_actions
 from dfs.protocol.values import MAX_NAME
 
 EVERYONE = ("*", {"AWS": "*"}, {"AWS": ["*"]})
@@ -52,157 +52,118 @@ _RIGHTS = {action.lower(): int(rights) for action, rights in ACTIONS.items()}
 _OF_VERSIONS = {"s3:getobjectversion": "s3:GetObject", "s3:listbucketversions": "s3:ListBucket"}
 """Each is accepted beside its action for present objects, and adds nothing."""
 
-_HARMLESS = (
-    Action(Right.ALL.value)
-    | Action.ERASE
-    | Action.SEE_BUCKET
-    | Action.LIST_UPLOADS
-    | Action.LIST_PARTS
-    | Action.ABORT_UPLOAD
-    | Action.STAT
-    | ATTRIBUTES
-)
-_IMPLIED = {Right.READ: Action.GET_ATTRIBUTES, Right.WRITE: Action.LIST_PARTS | Action.ABORT_UPLOAD}
-"""What a public right allows beside the action of its own name."""
+_PARTS = {Action.GET.value: ATTRIBUTES, Action.PUT.value: Action.LIST_PARTS.value}
+"""What guests get with an action, and cannot lose without it."""
 
 _PATTERN = re.compile("s3:[a-z*?]{1,64}")
 
 
-def parse_policy(text: bytes, bucket: str) -> tuple[Rule, ...]:
-    """The rules that mean the same, with whole names as prefixes.  Raises BadPolicy."""
-    found: list[Rule] = []
-    for place, statement in statements_of(text):
-        try:
-            found += _rules(statement, bucket)
-        except BadPolicy as error:
-            raise type(error)(f"{place}: {error.message}") from None
-    return _bounded(found)
+def exact_public(text: bytes, bucket: str) -> PublicPolicy:
+    """Parse a bucket policy that dfs can enforce exactly.  Raises BadPolicy, which names the statement."""
+    policy, gaps = _policy(text, bucket)
+    if gaps:
+        raise UnsupportedPolicy(gaps[0].refusal)
+    return evolve(policy, text=json_text(text))
 
 
 def nearest_public(text: bytes, bucket: str) -> tuple[PublicPolicy, tuple[str, ...]]:
     """A policy that never makes more public than the text does, and a sentence for each thing that is left out."""
-    with suppress(BadPolicy):
-        return PublicPolicy(parse_policy(text, bucket), json_text(text)), ()
     try:
-        rules, left_out = _nearest(statements_of(text), f"{bucket}/")
-        return PublicPolicy(_bounded(rules)), tuple(left_out)
+        policy, gaps = _policy(text, bucket)
     except BadPolicy as error:
         return PublicPolicy(), (f"{error.message}; the bucket stays private, and `dfs public` opens it",)
+    return policy if gaps else evolve(policy, text=json_text(text)), tuple(map(str, gaps))
 
 
-def _nearest(statements: list[tuple[str, Any]], folder: str) -> tuple[list[Rule], list[str]]:
-    """Public rules have no exceptions, so a Deny takes its rights from each rule that it touches."""
-    kept, left_out = [], []
-    for place, statement in statements:
-        if not isinstance(statement, dict):
-            raise BadPolicy(f"{place} is not an object")
-        if statement.get("Effect") == "Allow" and statement.get("Principal") not in EVERYONE:
-            left_out.append(f"{place}: it is not for everyone; give users their rights with `dfs user`")
-        else:
-            kept.append((place, {key: value for key, value in statement.items() if not key.endswith("Principal")}))
-    policy, gaps = translate("", kept)
-    left_out += map(str, gaps)
-    rules = []
-    for permit in policy.allowed:
-        prefix, rights = max(permit.prefix, folder), permit.actions & Right.ALL.value
-        if OWN_NAME in prefix or not _overlap(permit.prefix, folder):
-            left_out.append(f"{permit.prefix!r} is no prefix in this bucket, and stays private")
-            continue
-        if permit.actions & ~int(_HARMLESS):
-            left_out.append(f"in {prefix!r} only getting, putting, listing and deleting objects can be public")
-        for denial in policy.denied:
-            taken = denial.actions | sum(right.value for right, more in _IMPLIED.items() if denial.actions & more)
-            if taken & rights and _overlap(denial.prefix.partition(OWN_NAME)[0], prefix):
-                rights &= ~taken
-                left_out.append(f"a Deny now holds for all of {prefix!r}; open the rest by prefix with `dfs public`")
-        rules.append(Rule(prefix, rights))
-    return rules, left_out
-
-
-def _overlap(one: str, other: str) -> bool:
-    return one.startswith(other) or other.startswith(one)
-
-
-def _bounded(found: list[Rule]) -> tuple[Rule, ...]:
-    rules = merged(found)
-    if len(rules) > MAX_RULES or sum(len(rule.prefix.encode()) for rule in rules) > MAX_RULE_BYTES:
+def _policy(text: bytes, bucket: str) -> tuple[PublicPolicy, list[Gap]]:
+    """It has statements only if rules cannot say the same."""
+    parsed = [ParsedStatement(*each) for each in statements_of(text)]
+    statements = tuple(statement for each in parsed for statement in _for_everyone(each, f"{bucket}/"))
+    gaps = [gap for each in parsed for gap in each.gaps]
+    allowed, denied, is_exact = as_permits(statements)
+    if denied or not is_exact:
+        check_size(statements)
+        return PublicPolicy(statements=statements), gaps
+    rules = merged(Rule(each.prefix, each.actions & Right.ALL.value) for each in allowed)
+    lengths = [len(rule.prefix.encode()) for rule in rules]
+    if len(rules) > MAX_RULES or sum(lengths) > MAX_RULE_BYTES or max([0, *lengths]) > MAX_NAME:
         raise PolicyTooLarge(f"a policy may name {MAX_RULES} prefixes of {MAX_RULE_BYTES} bytes together")
-    return rules
+    return PublicPolicy(rules), gaps
 
 
-def _rules(statement: Any, bucket: str) -> Iterator[Rule]:
-    needed = {"Effect", "Principal", "Action", "Resource"}
-    if isinstance(statement, dict) and (unknown := set(statement) - needed - {"Sid", "Condition"}):
-        raise unsupported(shown(min(unknown)), "say what is allowed, with Principal, Action and Resource")
-    if not isinstance(statement, dict) or not needed <= set(statement):
-        raise BadPolicy("it needs Effect, Principal, Action and Resource")
-    if statement["Effect"] != "Allow":
-        raise unsupported(f"the Effect {shown(statement['Effect'])}", "rights only add up, so use Allow")
-    if statement["Principal"] not in EVERYONE:
-        raise unsupported(f"the Principal {shown(statement['Principal'])}", 'use "*", or give rights with `dfs user`')
-    rights = _rights(strings(statement["Action"], "Action"))
-    names_bucket, prefixes = _resources(strings(statement["Resource"], "Resource"), bucket)
-    on_objects, lists = (rights & ~Right.LIST.value if prefixes else 0), names_bucket and rights & Right.LIST
+def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
+    statement, fields = parsed.statement, parsed.fields
+    if "Principal" not in fields:
+        raise BadPolicy(f'{parsed.place}: it needs the Principal "*"')
+    for what, is_there in (
+        (f"the Principal {shown(fields['Principal'])}", fields["Principal"] not in EVERYONE),
+        (f"{OWN_NAME} in a bucket policy", OWN_NAME in json.dumps(fields)),
+        ("NotAction or NotResource in an Allow", not parsed.denies and bool({"NotAction", "NotResource"} & {*fields})),
+    ):
+        if is_there:
+            parsed.note(what, 'say what "*" may do, and give users rights with `dfs user`', "it denies all to guests")
+            yield from [Statement(True, public_actions(Right.ALL), (f"{folder}*",))] * parsed.denies
+            return
+    rights = 0 if parsed.denies else _rights(parsed)
+    if statement is None:
+        return
+    patterns = tuple(sorted({each for text in statement.patterns for each in _within(text, folder, parsed.place)}))
+    if parsed.denies:
+        actions = statement.actions
+        for whole, parts in _PARTS.items():
+            if actions & parts and not actions & whole:
+                parsed.note("this Deny without one of GetObject or PutObject", "deny that too", "it denies that too")
+                actions |= whole
+        yield evolve(statement, actions=actions, patterns=patterns)
+        return
+    objects = tuple(each for each in patterns if each != folder)
+    on_objects, lists = rights & ~Right.LIST.value if objects else 0, folder in patterns and rights & Right.LIST
     if rights and not (on_objects or lists):
-        raise BadPolicy(f"no Action applies to a Resource; s3:ListBucket takes {ARN}{bucket}, others {ARN}{bucket}/*")
-    below = [""]
-    if statement.get("Condition", {}) != {}:
-        below = [_prefix(each) for each in listed(statement["Condition"])]
-        if on_objects:
-            raise unsupported("a Condition for objects", "name their prefix in the Resource")
-    yield from (Rule(f"{bucket}/{prefix}", on_objects) for prefix in prefixes if on_objects)
-    yield from (Rule(f"{bucket}/{prefix}", Right.LIST.value) for prefix in below if lists)
+        places = f"s3:ListBucket takes {ARN}{folder[:-1]}, others {ARN}{folder}*"
+        raise BadPolicy(f"{parsed.place}: no Action applies to a Resource; {places}")
+    yield from [evolve(statement, actions=public_actions(on_objects), patterns=objects)] * bool(on_objects)
+    yield from [evolve(statement, actions=completed(Action.LIST.value), patterns=(folder,))] * bool(lists)
 
 
-def _rights(actions: list[str]) -> int:
-    rights = 0
+def _within(pattern: str, folder: str, place: str) -> list[str]:
+    if pattern == "*":
+        return [folder, f"{folder}*"]
+    if pattern.startswith("*/") or Pattern(pattern).beginning.startswith(folder):
+        return [folder + pattern.partition("/")[2]]
+    raise BadPolicy(f"{place}: the Resource {shown(ARN + pattern)} is not {ARN}{folder[:-1]} or a name in it")
+
+
+def _rights(parsed: ParsedStatement) -> int:
+    rights, actions = 0, strings(parsed.fields["Action"], "Action")
     for action in actions:
         word = action.lower()
         matched = [word] if word in _RIGHTS else []
         if not matched and _PATTERN.fullmatch(word):
             matched = [name for name in _RIGHTS if "*" not in name and fnmatchcase(name, word)]
         if not matched and word not in _OF_VERSIONS:
-            raise unsupported(f"the Action {shown(action)}", f"use {', '.join(list(ACTIONS)[:4])}")
+            parsed.note(f"the Action {shown(action)} for everyone", f"use {', '.join(list(ACTIONS)[:4])}")
         for name in matched:
             rights |= _RIGHTS[name]
     for action in actions:
         if (plain := _OF_VERSIONS.get(action.lower())) and not rights & ACTIONS[plain]:
-            raise unsupported(f"the Action {shown(action)} without {plain}", "older versions are never public")
+            parsed.note(f"the Action {shown(action)} without {plain}", "older versions are never public")
     return rights
 
 
-def _resources(resources: list[str], bucket: str) -> tuple[bool, list[str]]:
-    """Whether the resources name the bucket itself, and the object prefixes that they name."""
-    names_bucket, prefixes = False, []
-    for resource in resources:
-        name, slash, pattern = resource.removeprefix(ARN).partition("/")
-        if (resource != "*" and not resource.startswith(ARN)) or name not in (bucket, "*"):
-            raise BadPolicy(f"the Resource {shown(resource)} is not {ARN}{bucket} or a name in it")
-        prefix = _prefix(pattern.rstrip("*"), pattern)
-        if slash and not pattern.endswith("*"):
-            raise unsupported(f"the single object {shown(resource)}", "rights go by prefix, so end it with *")
-        names_bucket |= not slash
-        if slash or name == "*":
-            prefixes.append(prefix)
-    return names_bucket, prefixes
-
-
-def _prefix(text: str, pattern: str = "") -> str:
-    """:param pattern: what was written, if that is more than the text."""
-    if NOT_IN_A_PREFIX.search(text) or len(text.encode()) > MAX_NAME - 64:
-        raise unsupported(f"the pattern {shown(pattern or text)}", "rights go by prefix, so put a * only at the end")
-    return text
-
-
-def render_policy(rules: Iterable[Rule], bucket: str) -> str:
-    """A policy that gives these rules, in the form that `mc anonymous` reads."""
-    statements: list[dict[str, Any]] = []
+def render_policy(policy: PublicPolicy, bucket: str) -> str:
+    """The text that was put, or one that means the same, in the form that `mc anonymous` reads."""
+    if policy.text:
+        return policy.text
+    statements: list[dict[str, Any]] = [
+        written(evolve(each, actions=each.actions & ~Action.LISTEN.value)) | {"Principal": EVERYONE[2]}
+        for each in policy.statements
+    ]
 
     def allow(actions: list[str], resource: str, **more: object) -> None:
         statement = {"Effect": "Allow", "Principal": EVERYONE[2], "Action": actions, "Resource": [ARN + resource]}
         statements.append(statement | more)
 
-    rules = tuple(rules)
+    rules = policy.rules
     takes_uploads = any(rule.rights & Right.WRITE for rule in rules)
     allow(["s3:GetBucketLocation"] + ["s3:ListBucketMultipartUploads"] * takes_uploads, bucket)
     for rule in rules:

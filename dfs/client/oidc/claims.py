@@ -43,7 +43,8 @@ def person_of(provider: Provider, claims: Claims) -> Person:
         raise PermissionDenied(f"permission denied: the token needs one value in the claim {provider.name_claim}")
     shown = unique[0] if provider.name_claim else next(each for name in SHOWN_NAMES for each in values_of(claims, name))
     conditions = sorted({rule.condition for rule in provider.rules if _meets(claims, rule)})
-    return Person(_name(provider, shown), _name(provider, unique[0]), subject, tuple(conditions))
+    revision = max((rule.revision for rule in provider.rules), default=0)
+    return Person(_name(provider, shown), _name(provider, unique[0]), subject, tuple(conditions), revision)
 
 
 def values_of(claims: Claims, name: str) -> Iterator[str]:

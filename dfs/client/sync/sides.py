@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from dfs.client.admin.users import principal_of
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileExists, FileNotFound, LocalFileError, PermissionDenied, Unavailable
 from dfs.client.folders import under
@@ -93,7 +94,7 @@ class _Sides:
     async def _visibility(self) -> Callable[[str], bool]:
         """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
         if self.options.fetches and self.options.delete:
-            user, prefix = (await self.client.users.whoami()).user, self.options.prefix
+            user, prefix = await principal_of(self.client.users), self.options.prefix
             return lambda path: user.may(Right.LIST, prefix + path)
         return always
 

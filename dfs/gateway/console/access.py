@@ -1,15 +1,19 @@
-"""Users, keys, policies and quotas.  The cluster refuses whoever is no admin."""
+"""Users, groups, keys, policies and quotas.  The cluster lets those who are no admins manage only their own keys."""
 
 from __future__ import annotations
 
-from attrs import asdict
+from contextlib import suppress
+from typing import cast
 
-from dfs.client.admin.users import show_permits
+from attrs import asdict, evolve
+
+from dfs.client.admin.users import Users, parse_policy, show_permits
 from dfs.client.iam.policies import policy_text
 from dfs.client.names import is_bucket_name
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import Account, NamedPolicy, Right, Rule
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import Account, KeySettings, KeyTerms, NamedPolicy, Right, Rule
 from dfs.protocol.messages.permits import BUILT_IN
 from dfs.protocol.security.logins import Login, access_key_id, key_number
 from dfs.runtime.units import parse_size
@@ -23,7 +27,7 @@ def _account(account: Account) -> Document:
         | asdict(key.terms)
         for key in account.keys
     ]
-    return {**asdict(account.user), **asdict(account.terms), "keys": keys}
+    return {**asdict(account.user), **asdict(account.terms), "groups": account.groups, "keys": keys}
 
 
 def _policy(policy: NamedPolicy) -> Document:
@@ -51,7 +55,30 @@ async def overview(call: Call) -> Document:
         if len(buckets) > MAX_BUCKETS:
             break
     policies = [_policy(each) for each in await call.fs.users.policies()]
-    return {"users": users, "policies": policies, "buckets": buckets[:MAX_BUCKETS], "more": len(buckets) > MAX_BUCKETS}
+    found = {"users": users, "groups": [], "policies": policies}
+    with suppress(UnknownRequest):  # the leader is of 0.4.0
+        found["groups"] = [asdict(each) for each in await call.fs.users.groups()]
+    return found | {"buckets": buckets[:MAX_BUCKETS], "more": len(buckets) > MAX_BUCKETS}
+
+
+async def _reach(call: Call) -> tuple[Users, str]:
+    """The calls on users that whoever asks may make, and their name."""
+    user = (await call.fs.users.whoami()).user
+    return call.fs.users if user.admin else call.fs.users.only(user.name), user.name
+
+
+async def own_keys(call: Call) -> Document:
+    """Without the key that has signed in.  For a user who is no admin, that is the main key."""
+    users, name = await _reach(call)
+    account = await users.get(name)
+    further = tuple(key for key in account.keys if access_key_id(key.number) != call.access_key)
+    return _account(evolve(account, keys=further))
+
+
+def _allow(text: str) -> bytes | list[str]:
+    """An IAM document, or a rule on each line."""
+    text = text.strip().removeprefix("\ufeff")
+    return text.encode() if text.startswith("{") else [line.strip() for line in text.splitlines() if line.strip()]
 
 
 async def add_user(call: Call) -> Document:
@@ -63,7 +90,15 @@ async def remove_user(call: Call) -> None:
 
 
 async def add_key(call: Call) -> Document:
-    return _secrets(await call.fs.users.new_key(call.text("name")))
+    """It may have a ``label``, a policy of its own as ``text``, and an end after ``seconds``."""
+    name = call.text("name")
+    given = {"label": "", "text": "", "seconds": 0} | cast(Document, call.arguments)
+    label, seconds = argument(given, "label", str), argument(given, "seconds", int)
+    allow = _allow(argument(given, "text", str))
+    if not 0 <= seconds < 1 << 40 or len(label.encode()) > 64:
+        raise HttpError(400, "A key's name may have 64 bytes, and its end must lie in the future.")
+    settings = KeySettings(KeyTerms(label=label), 0, parse_policy("", allow) if allow else None)
+    return _secrets(await call.fs.users.new_key(name, seconds or None, None, settings))
 
 
 async def revoke_key(call: Call) -> None:
@@ -93,14 +128,24 @@ async def attach(call: Call) -> None:
 async def enable(call: Call) -> None:
     """A user, or one ``key`` unless that is empty."""
     key = key_number(call.text("key")) if call.text("key") else None
-    await call.fs.users.enable(call.text("name"), key, argument(call.arguments, "on", bool))
+    await (await _reach(call))[0].enable(call.text("name"), key, argument(call.arguments, "on", bool))
 
 
 async def set_policy(call: Call) -> None:
-    """Create or replace a named policy.  ``text`` is an IAM document, or has a rule on each line."""
-    text = call.text("text").strip()
-    rules = [line.strip() for line in text.splitlines() if line.strip()]
-    await call.fs.users.set_policy(call.text("name"), text.encode() if text.startswith("{") else rules)
+    await call.fs.users.set_policy(call.text("name"), _allow(call.text("text")))
+
+
+async def change_group(call: Call) -> None:
+    """One ``step`` at a time, with the member or the policy as its ``word``."""
+    name, step, word, users = call.text("name"), call.text("step"), call.text("word"), call.fs.users
+    if step == "remove":
+        await users.remove_group(name)
+    elif step in ("create", "enable", "disable"):
+        await users.change_group(name, create=step == "create", disabled={"enable": False, "disable": True}.get(step))
+    elif step in ("add", "drop", "attach", "detach"):
+        await users.change_group(name, **cast(Document, {step: [word]}))
+    else:
+        raise HttpError(400, "The gateway does not know this step. Reload the page.")
 
 
 async def remove_policy(call: Call) -> None:

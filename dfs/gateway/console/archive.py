@@ -21,6 +21,7 @@ from zipfile import ZipFile, ZipInfo
 
 from attrs import evolve, frozen
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.concurrency import gather, pause
 from dfs.client.folders import is_marker
@@ -129,7 +130,7 @@ async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
 async def _contents(call: Call) -> Contents:
     """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
     chosen, folder = selection(call), call.text("folder")
-    (lister, reader), user = await _readers(call, folder), (await call.fs.users.whoami()).user
+    (lister, reader), user = await _readers(call, folder), await principal_of(call.fs.users)
     names, size, memory = [], 0, 0
     async for info in _files(lister, chosen):
         if not user.may(Right.READ, info.name):

@@ -11,6 +11,7 @@ from functools import partial
 from urllib.parse import quote
 
 from dfs.client import s3_metadata as metadata
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
 from dfs.client.errors import FileNotFound, PermissionDenied
@@ -60,7 +61,7 @@ async def list_folder(call: Call) -> Document:
 async def check_upload(call: Call) -> None:
     """Refuse now what the cluster would refuse after the last byte."""
     name, needed = call.text("name"), argument(call.arguments, "size", int)
-    if not (await call.fs.users.whoami()).user.may(Right.WRITE, name):
+    if not (await principal_of(call.fs.users)).may(Right.WRITE, name):
         raise HttpError(403, "You may not write here. Ask an admin for the right.")
     with suppress(FileNotFound):
         needed -= (await call.fs.stat(name)).size

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed
 from dfs.client.undo import Difference
@@ -122,7 +123,7 @@ async def compare(call: Call) -> Document:
         if each.before:
             entry = folder + "".join(each.name.removeprefix(folder).partition("/")[:2])
             entries.setdefault(entry, Counter())[each.kind.value] += 1
-    user = (await call.fs.users.whoami()).user
+    user = await principal_of(call.fs.users)
     first = sorted(found, key=lambda each: each.before is None)[:PREVIEWED]
     return {
         "seen": seen,

@@ -23,10 +23,12 @@ from dfs.gateway.console.cluster import growth, health, notifications
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError, Request, Response
+from dfs.gateway.origin import facts_of
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.services import Services
 from dfs.gateway.sso.directory import Directory
-from dfs.protocol.messages import Right, User, is_provider_name
+from dfs.protocol.messages import Right, is_provider_name
+from dfs.protocol.rights.judge import Principal
 from dfs.runtime.errors import SettingError
 
 PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
@@ -95,6 +97,8 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "GET access": access.overview,
     "POST user": access.add_user,
     "POST remove-user": access.remove_user,
+    "POST group": access.change_group,
+    "GET keys": access.own_keys,
     "POST key": access.add_key,
     "POST temporary-key": sign_on.temporary_key,
     "POST revoke": access.revoke_key,
@@ -171,7 +175,8 @@ class Console:
             request.exchange.operation = "SharedLink"
             link, _ = await self._sessions.check(path.removeprefix(SHARE).partition("/")[0], "link")
             request.share.trust()
-            return await files.shared(request, (await self._services.client()).acting_as(link.access_key), link.subject)
+            fs = (await self._services.client()).acting_as(link.access_key, facts_of(request))
+            return await files.shared(request, fs, link.subject)
         if not path.startswith(PAGES):
             return Response(302, {"Location": f".{PAGES}"})
         if is_provider_name(provider := path.removeprefix(CALLBACK)):
@@ -199,9 +204,8 @@ class Console:
         request.exchange.operation = COUNTED.get(route, "")
         arguments = await read_json(request) if request.method == "POST" else request.query
         own = await within(self._services, READ_WAIT, self._services.client())
-        work = CALLS[route](
-            Call(self._services, request, signer.access_key, own.acting_as(signer.access_key), arguments)
-        )
+        fs = own.acting_as(signer.access_key, facts_of(request))
+        work = CALLS[route](Call(self._services, request, signer.access_key, fs, arguments))
         answer = await (within(self._services, READ_WAIT, work) if request.method == "GET" else work)
         return answer if isinstance(answer, Response) else _json(answer)
 
@@ -213,9 +217,19 @@ class Console:
             login = await self._sign_on.finish(given)
             signer = await self._sessions.by_secret(login.session_token, login.secret_access_key)
         else:
-            signer = await self._sessions.by_secret(*(argument(given, key, str).strip() for key in ("key", "secret")))
+            signer = await self._by_typed(request, *(argument(given, key, str).strip() for key in ("key", "secret")))
         session = self._sessions.begin(signer)
         return _json(self._describe(request, session, signer), self._sessions.cookie(request, session))
+
+    async def _by_typed(self, request: Request, access_key: str, secret: str) -> Signer:
+        """A long key stays out of the audit log: it is more likely a secret in the wrong field."""
+        await self._services.refusals.before_secret(request)
+        try:
+            return await self._sessions.by_secret(access_key, secret)
+        except HttpError:
+            shown = access_key if len(access_key) <= 32 else ""
+            await self._services.refusals.wrong_secret(request, shown, "PermissionDenied")
+            raise
 
     def _describe(self, request: Request, session: Token, signer: Signer) -> Document:
         user, address = signer.user, endpoint(self._services, request)
@@ -226,7 +240,7 @@ class Console:
         if scheme.lower() != "bearer":
             raise HttpError(401, "Send a login line as a bearer token; `dfs user add prometheus` prints one.")
         try:
-            signer = await self._sessions.by_secret("", line.strip())
+            signer = await self._by_typed(request, "", line.strip())
             request.share.trust()
             snapshot = await within(self._services, SCRAPE_WAIT, self._snapshot(signer.user))
         except Unavailable:
@@ -234,7 +248,7 @@ class Console:
         text = await self._services.runtime.threads.run(exposition, snapshot)
         return Response(200, {"Content-Type": CONTENT_TYPE}, text.encode())
 
-    async def _snapshot(self, user: User) -> Snapshot:
+    async def _snapshot(self, user: Principal) -> Snapshot:
         """The gateway's own login takes it, so the folders that this user may not list are removed here."""
         snapshot = await (await self._services.client()).monitor.snapshot(self._services.config.replication)
         snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]

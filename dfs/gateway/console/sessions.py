@@ -14,12 +14,14 @@ from contextlib import suppress
 
 from attrs import field, frozen
 
+from dfs.client.admin.users import principal_of
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
 from dfs.gateway.console.call import within
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
-from dfs.protocol.messages.users import ADMIN, User
+from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
 
 MAX_REMEMBERED = 1024  # keys
@@ -38,7 +40,7 @@ ENDED = {
 class Signer:
     """A user with the signing key of one day."""
 
-    user: User
+    user: Principal
     access_key: str
     day: str
     key: bytes = field(repr=False)
@@ -67,14 +69,14 @@ class Sessions:
         async def ask() -> Signer:
             own = await self._services.client()
             key = await own.users.signing_key(access_key, day, *SCOPE)
-            return Signer((await own.acting_as(access_key).users.whoami()).user, access_key, day, key)
+            return Signer(await principal_of(own.acting_as(access_key).users), access_key, day, key)
 
         if end_of(access_key) <= self._now():
             return None
         known = self._seen.get((access_key, day))
         login = self._services.login
         if access_key == login.access_key_id and login.user == ADMIN.name:
-            known = Signer(ADMIN, access_key, day, login.signing_key(day, *SCOPE))
+            known = Signer(Principal(ADMIN), access_key, day, login.signing_key(day, *SCOPE))
         try:
             signer = await within(self._services, WAIT if known else 3 * WAIT, ask())
         except (PermissionDenied, BadRequest):

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from attrs import asdict, evolve
 
-from dfs.client.admin.users import parse_rule, right_names
+from dfs.client.admin.users import parse_rule, principal_of, right_names
 from dfs.client.cors import allowing, cors_of, origins_of
 from dfs.client.errors import PermissionDenied
 from dfs.client.event_rules import events_from_words, words_of
@@ -133,7 +133,7 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
 async def overview(call: Call) -> Document:
     """A bucket's settings, with the user's rights in ``may``.  What the user may not see is None."""
     fs, folder = call.fs, _bucket(call)
-    info, user = await fs.folders.info(folder), (await fs.users.whoami()).user
+    info, user = await fs.folders.info(folder), await principal_of(fs.users)
     snapshots, settings = await past.snapshots_of(fs, folder), info.settings
     if not (info.exists or snapshots or settings.history.window_ms):
         raise HttpError(404, "There is no such bucket. If it was deleted, look for it under Deleted.")

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 
 from attrs import define, frozen
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.concurrency import gather, pause
 from dfs.client.errors import FileNotFound, PermissionDenied
@@ -23,7 +24,7 @@ from dfs.client.undo import Difference
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import FileInfo, Right, TrashOrder, Version, VersionPage
+from dfs.protocol.messages import FileInfo, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
 
 MAX_FILES = 60_000  # that one request holds at a time
@@ -131,7 +132,7 @@ class _Search:
     async def _buckets_with_versions(self) -> list[str]:
         fs, top = self._call.fs, top_folder(self._folder)
         found = {each.folder async for each in fs.folders.usage(top) if each.past and each.past.versions}
-        for prefix in (await fs.users.whoami()).user.prefixes(Right.LIST):
+        for prefix in (await principal_of(fs.users)).visible.shown:
             bucket = top_folder(prefix)  # who may list only a part of it sees no usage
             is_wanted = prefix.startswith(self._folder) or self._folder.startswith(prefix)
             if bucket and bucket != prefix and is_wanted and (await fs.folders.info(bucket)).settings.versioning:

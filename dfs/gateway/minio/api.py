@@ -7,8 +7,9 @@ from collections.abc import Awaitable, Callable
 
 from dfs.client.iam.document import BadPolicy
 from dfs.gateway.http import Request, Response
-from dfs.gateway.minio import cluster, keys, policies, users
+from dfs.gateway.minio import cluster, groups, keys, policies, users
 from dfs.gateway.minio.call import AdminCall, AdminError, plain
+from dfs.gateway.origin import facts_of
 from dfs.gateway.s3.auth.authentication import sender_of
 from dfs.gateway.s3.auth.signature_v2 import is_in_header
 from dfs.gateway.s3.errors import S3Error, translate
@@ -27,6 +28,10 @@ CALLS: dict[str, Callable[[AdminCall], Awaitable[Response]]] = {
     "GET user-info": users.info,
     "PUT set-user-status": users.set_status,
     "DELETE remove-user": users.remove,
+    "PUT update-group-members": groups.update_members,
+    "GET groups": groups.list_all,
+    "GET group": groups.info,
+    "PUT set-group-status": groups.set_status,
     "PUT add-canned-policy": policies.create,
     "GET list-canned-policies": policies.list_all,
     "GET info-canned-policy": policies.info,
@@ -43,9 +48,8 @@ CALLS: dict[str, Callable[[AdminCall], Awaitable[Response]]] = {
     "GET list-service-accounts": keys.list_of_user,
     "GET list-access-keys-bulk": keys.list_of_users,
 }
-SUPPORTED = (
-    "it has `mc admin info`, `user`, `policy` and `accesskey`, and `mc quota`; see `dfs --help all` for the rest"
-)
+FOR_USERS = (keys.add, keys.update, keys.remove, keys.info, keys.list_of_user, keys.list_of_users)
+SUPPORTED = "it has `mc admin info`, `user`, `group`, `policy` and `accesskey`, and `mc quota`; `dfs` has the rest"
 ADMIN_PATH = re.compile(r"/minio/(admin|kms)/v\d+/")
 
 
@@ -68,25 +72,27 @@ async def _admit(services: Services, request: Request) -> AdminCall:
     """A presigned link is refused: an application may sign links for any name that its users choose."""
     is_link = not {"X-Amz-Algorithm", "X-Amz-Signature", "Signature"}.isdisjoint(request.query)
     if is_link or not request.headers.get("authorization") or is_in_header(request):  # Version 2 signs no parameters
-        raise S3Error("AccessDenied", "admin calls must be signed in their headers by Version 4, with an admin's keys")
+        raise S3Error("AccessDenied", "admin calls must be signed in their headers by Version 4")
     sender = await sender_of(services, request, request.exchange.operation, "")
     request.share.trust()
     payload = Payload(request, sender.signature, sender.signing_key, services.runtime.threads, None)
-    fs = (await services.client()).acting_as(sender.access_key)
-    if not (user := (await fs.users.whoami()).user).admin:
+    fs = (await services.client()).acting_as(sender.access_key, facts_of(request, sender.written))
+    if not (user := (await fs.users.whoami()).user).admin and CALLS.get(_route(request)) not in FOR_USERS:
         raise S3Error("AccessDenied", "admin calls need the keys of an admin, and a gateway that runs as an admin")
     body = await payload.read(MAX_BODY, S3Error("EntityTooLarge", f"an admin call may have at most {MAX_BODY} bytes"))
-    return AdminCall(services, request, fs, user.name, sender.signature.access_key, body)
+    return AdminCall(services, request, fs, user.name, sender.signature.access_key, body, user.admin)
+
+
+def _route(request: Request) -> str:
+    return f"{request.method} {request.path.removeprefix(PREFIX)}"
 
 
 def _function(request: Request) -> Callable[[AdminCall], Awaitable[Response]]:
-    route = f"{request.method} {request.path.removeprefix(PREFIX)}"
-    if route in CALLS:
+    if (route := _route(request)) in CALLS:
         return CALLS[route]
     if request.path.startswith("/minio/admin/") and not request.path.startswith(PREFIX):
         raise AdminError(426, "XMinioAdminVersionMismatch", "dfs has version 3 of MinIO's admin API")
-    sentence = f"dfs does not support the admin call {route[:100]}; {SUPPORTED}"
-    raise S3Error("NotImplemented", policies.NO_GROUPS if "group" in route else sentence)
+    raise S3Error("NotImplemented", f"dfs does not support the admin call {route[:100]}; {SUPPORTED}")
 
 
 def _translate(error: S3Error | DFSError) -> S3Error:

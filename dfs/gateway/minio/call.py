@@ -1,4 +1,4 @@
-"""One request of an admin, as a call sees it."""
+"""One request to MinIO's admin API, as a call sees it."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 from attrs import field, frozen
 
+from dfs.client.admin.users import Users
 from dfs.client.api import Client
 from dfs.client.iam.fields import Fields
 from dfs.gateway.http import Request, Response
@@ -18,7 +19,7 @@ from dfs.gateway.services import Services
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import Account
 
-NO_USER, NO_POLICY = "XMinioAdminNoSuchUser", "XMinioAdminNoSuchPolicy"
+NO_USER, NO_POLICY, NO_GROUP = "XMinioAdminNoSuchUser", "XMinioAdminNoSuchPolicy", "XMinioAdminNoSuchGroup"
 
 
 class AdminError(S3Error):
@@ -57,6 +58,12 @@ class AdminCall:
     user: str
     access_key: str
     body: bytes = field(repr=False)
+    is_admin: bool
+
+    @property
+    def users(self) -> Users:
+        """All users for an admin, and otherwise only the one who asks."""
+        return self.fs.users if self.is_admin else self.fs.users.only(self.user)
 
     @property
     def now_ms(self) -> int:
@@ -76,8 +83,11 @@ class AdminCall:
 
     async def account(self, name: str) -> Account:
         """MinIO calls a user by its access key, so the key that signed stands for its user, as does ""."""
+        name = self.user if name in ("", self.access_key) else name
+        if name != self.user and not self.is_admin:
+            raise S3Error("AccessDenied", "only an admin may manage the keys of others")
         with missing_as(NO_USER):
-            return await self.fs.users.get(self.user if name in ("", self.access_key) else name)
+            return await self.users.get(name)
 
     async def unsealed(self, *known: str) -> Fields:
         """The fields of an encrypted body."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b32encode
 
 from dfs.client.iam.fields import Fields
-from dfs.client.iam.policies import combined, exact_policy, policy_text
+from dfs.client.iam.policies import exact_policy, policy_of, policy_text
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import AdminCall, AdminError, is_disabled
 from dfs.gateway.s3.documents import timestamp
@@ -42,7 +42,7 @@ def _described(account: Account, key: KeyInfo) -> dict[str, object]:
 
 async def _named(call: AdminCall) -> tuple[Account, KeyInfo]:
     name = call.parameter("accessKey")
-    for account in await call.fs.users.list():
+    for account in await call.users.list():
         for key in _further(call, account):
             if _id(key) == name:
                 return account, key
@@ -64,7 +64,7 @@ async def add(call: AdminCall) -> Response:
     secret, text = fields.text("secretKey") or entropy(20).hex(), fields.policy("policy")
     terms = KeyTerms(label=fields.text("name"), description=fields.text("description") or fields.text("comment"))
     settings = KeySettings(terms, _expiry(call, fields, "expiration"), exact_policy("", text) if text else None)
-    await call.fs.users.new_key(account.user.name, None, (access_key, secret), settings)
+    await call.users.new_key(account.user.name, None, (access_key, secret), settings)
     credentials = {"accessKey": access_key, "secretKey": secret, "expiration": timestamp(settings.expires_ms)}
     return await call.sealed({"credentials": credentials})
 
@@ -73,7 +73,7 @@ async def update(call: AdminCall) -> Response:
     """What the request does not name stays, and so does the policy."""
     fields = await call.unsealed("newPolicy", "newSecretKey", "newStatus", "newName", "newDescription", "newExpiration")
     account, key = await _named(call)
-    former, text = await call.fs.users.key_settings(key), fields.policy("newPolicy")
+    former, text = await call.users.key_settings(key), fields.policy("newPolicy")
     terms = KeyTerms(
         former.terms.policy if text is None else "",
         is_disabled(status) if (status := fields.text("newStatus")) else key.terms.disabled,
@@ -83,23 +83,27 @@ async def update(call: AdminCall) -> Response:
     expires_ms = _expiry(call, fields, "newExpiration") if fields.text("newExpiration") else key.expires_ms
     policy = former.own_policy if text is None else exact_policy("", text) if text else None
     secret = fields.text("newSecretKey") or None
-    await call.fs.users.change_key(account.user.name, key, KeySettings(terms, expires_ms, policy), secret)
+    await call.users.change_key(account.user.name, key, KeySettings(terms, expires_ms, policy), secret)
     return Response(204)
 
 
 async def remove(call: AdminCall) -> Response:
     account, key = await _named(call)
-    await call.fs.users.revoke(account.user.name, key.number)
+    await call.users.revoke(account.user.name, key.number)
     return Response(204)
 
 
 async def info(call: AdminCall) -> Response:
     account, key = await _named(call)
     if key.terms.policy:
-        policy = await call.fs.users.policy(key.terms.policy)
+        policies = [await call.users.policy(key.terms.policy)]
     else:
-        policy = combined(account.user, [await call.fs.users.policy(name) for name in account.terms.policies])
-    more = {"policy": policy_text(policy), "userType": "Service Account", "userProvider": "builtin"}
+        own = {each.terms.policy for each in account.keys}.difference(account.terms.policies)
+        theirs = await call.fs.users.only(account.user.name).policies() if account.groups else []
+        policies = [each for each in theirs if each.name not in own]
+        policies = policies or [await call.users.policy(name) for name in account.terms.policies]
+        policies.append(policy_of(account.user))
+    more = {"policy": policy_text(*policies), "userType": "Service Account", "userProvider": "builtin"}
     return await call.sealed(_described(account, key) | more | ({} if key.expires_ms else {"expiration": None}))
 
 
@@ -112,8 +116,10 @@ async def list_of_users(call: AdminCall) -> Response:
     if (kind := call.parameter("listType")) not in LISTS_KEYS:
         raise BadRequest(f"the listType is one of {', '.join(LISTS_KEYS)}")
     names = {call.user if name == call.access_key else name for name in call.parameters("users") or [call.user]}
+    if not call.is_admin and (names != {call.user} or call.parameters("all") == ["true"]):
+        raise AdminError(403, "AccessDenied", "only an admin may list the keys of others")
     found = {}
-    for account in await call.fs.users.list():
+    for account in await call.users.list():
         keys = [_described(account, key) for key in _further(call, account) if LISTS_KEYS[kind]]
         if (account.user.name in names or call.parameters("all") == ["true"]) and (
             keys or kind in ("all", "users-only")

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Collection
 from contextlib import suppress
 
 from dfs.client.iam.policies import policy_text
 from dfs.gateway.http import Response
-from dfs.gateway.minio.call import NO_POLICY, AdminCall, AdminError, missing_as, plain
+from dfs.gateway.minio.call import NO_GROUP, NO_POLICY, AdminCall, AdminError, missing_as, plain
 from dfs.protocol.errors import BadRequest, FileNotFound
-
-NO_GROUPS = "dfs has no groups; attach the policy to each user with --user"
 
 
 async def create(call: AdminCall) -> Response:
@@ -39,25 +38,41 @@ async def remove(call: AdminCall) -> Response:
 
 
 async def attach(call: AdminCall) -> Response:
-    name, policies = await _association(call)
-    with missing_as(NO_POLICY):
-        former = await call.fs.users.change_terms(name, attach=policies)
-    return await _changed(call, "policiesAttached", policies.difference(former.policies))
+    user, group, policies = await _association(call)
+    return await _changed(call, "policiesAttached", policies.difference(await _change(call, user, group, policies, ())))
 
 
 async def detach(call: AdminCall) -> Response:
-    name, policies = await _association(call)
-    former = await call.fs.users.change_terms(name, detach=policies)
-    return await _changed(call, "policiesDetached", policies.intersection(former.policies))
+    user, group, policies = await _association(call)
+    return await _changed(call, "policiesDetached", policies & {*await _change(call, user, group, (), policies)})
 
 
-async def _association(call: AdminCall) -> tuple[str, set[str]]:
+async def _association(call: AdminCall) -> tuple[str, str, set[str]]:
     fields = await call.unsealed("policies", "user", "group")
-    if fields.text("group"):
-        raise AdminError(501, "NotImplemented", NO_GROUPS)
-    if not (fields.text("user") and fields.texts("policies")):
-        raise BadRequest("name a user and at least one policy")
-    return (await call.account(fields.text("user"))).user.name, set(fields.texts("policies"))
+    if bool(fields.text("user")) == bool(fields.text("group")) or not fields.texts("policies"):
+        raise BadRequest("name either a user or a group, and at least one policy")
+    return fields.text("user"), fields.text("group"), set(fields.texts("policies"))
+
+
+async def _attached(call: AdminCall, user: str, group: str) -> tuple[str, ...]:
+    if user:
+        return (await call.account(user)).terms.policies
+    with missing_as(NO_GROUP):
+        return (await call.fs.users.group(group)).policies
+
+
+async def _change(
+    call: AdminCall, user: str, group: str, added: Collection[str], removed: Collection[str]
+) -> tuple[str, ...]:
+    """Attach and detach policies of a user, or else of a group.  Returns the former ones."""
+    users, former = call.fs.users, await _attached(call, user, group)
+    with missing_as(NO_POLICY):
+        if user:
+            name = (await call.account(user)).user.name
+            return (await users.change_terms(name, attach=added, detach=removed)).policies
+        if {*former, *added}.difference(removed) != {*former}:
+            await users.change_group(group, attach=added, detach=removed)
+    return former
 
 
 async def _changed(call: AdminCall, key: str, policies: set[str]) -> Response:
@@ -67,26 +82,28 @@ async def _changed(call: AdminCall, key: str, policies: set[str]) -> Response:
 
 
 async def replace(call: AdminCall) -> Response:
-    """`mc admin policy set` of older releases: the user gets just these policies."""
-    if call.request.query.get("isGroup") == "true":
-        raise AdminError(501, "NotImplemented", NO_GROUPS)
-    account = await call.account(call.parameter("userOrGroup"))
+    """`mc admin policy set` of older releases: the user or the group gets just these policies."""
+    name = call.parameter("userOrGroup")
+    user, group = ("", name) if call.request.query.get("isGroup") == "true" else (name, "")
     wanted = set(call.request.query.get("policyName", "").split(",")) - {""}
-    with missing_as(NO_POLICY):
-        await call.fs.users.change_terms(account.user.name, attach=wanted, detach=set(account.terms.policies) - wanted)
+    await _change(call, user, group, wanted, set(await _attached(call, user, group)) - wanted)
     return Response()
 
 
 async def entities(call: AdminCall) -> Response:
-    """List which users have which policies."""
-    if call.parameters("group"):
-        raise AdminError(501, "NotImplemented", NO_GROUPS)
-    users, policies = set(call.parameters("user")), set(call.parameters("policy"))
-    attached = {each.user.name: each.terms.policies for each in await call.fs.users.list() if each.terms.policies}
-    holders: dict[str, list[str]] = {}
-    for user, names in attached.items():
-        for name in policies.intersection(names) if users or policies else names:
-            holders.setdefault(name, []).append(user)
-    by_user = [{"user": user, "policies": names} for user, names in attached.items() if user in users]
-    by_policy = [{"policy": name, "users": holders[name]} for name in sorted(holders)]
-    return await call.sealed({"timestamp": call.now, "userMappings": by_user, "policyMappings": by_policy})
+    """List which users and groups have which policies."""
+    attached = {
+        "user": {each.user.name: each.terms.policies for each in await call.fs.users.list()},
+        "group": {each.name: each.policies for each in await call.fs.users.groups()},
+    }
+    policies, is_all = set(call.parameters("policy")), not any(map(call.parameters, ("user", "group", "policy")))
+    holders: dict[str, dict[str, list[str]]] = {}
+    found: dict[str, object] = {"timestamp": call.now}
+    for kind, named in attached.items():
+        asked = [name for name in named if name in call.parameters(kind) and named[name]]
+        found[f"{kind}Mappings"] = [{kind: name, "policies": named[name]} for name in asked]
+        for holder, names in named.items():
+            for name in names if is_all else policies.intersection(names):
+                holders.setdefault(name, {}).setdefault(f"{kind}s", []).append(holder)
+    found["policyMappings"] = [{"policy": name, **holders[name]} for name in sorted(holders)]
+    return await call.sealed(found)

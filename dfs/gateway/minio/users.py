@@ -9,10 +9,11 @@ from dfs.protocol.messages import Account
 from dfs.protocol.messages.users import ADMIN
 
 
-def _described(account: Account) -> dict[str, str]:
+def _described(account: Account) -> dict[str, object]:
     return {
         "policyName": ",".join(account.terms.policies),
         "status": "disabled" if account.terms.disabled else "enabled",
+        "memberOf": account.groups,
     }
 
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 
 from attrs import evolve
 from twisted.logger import Logger
 
+from dfs.client.admin.users import principal_of
 from dfs.client.s3_metadata import header_value
 from dfs.gateway.http import Request, Response
+from dfs.gateway.origin import facts_of
 from dfs.gateway.s3 import (
     buckets,
     checksums,
@@ -38,6 +41,8 @@ from dfs.gateway.s3.forms.upload import read_form
 from dfs.gateway.s3.headers import check_headers
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, FileNotFound, PermissionDenied
+from dfs.protocol.messages.permits import ON_OBJECTS
+from dfs.protocol.messages.rights import STAT, Named, Tagged
 from dfs.protocol.values import MAX_NAME
 
 Operation = Callable[[Call], Awaitable[Response]]
@@ -245,11 +250,10 @@ class S3:
         if version_id is not None and name not in OF_VERSIONS:
             raise S3Error("InvalidArgument", f"{name} does not take a versionId")
         key = await self._buckets.stored_key(bucket, key)
-        fs = (await services.client()).acting_as(sender.access_key)
+        fs = (await services.client()).acting_as(sender.access_key, facts_of(signed, sender.written))
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
         if name in actions.OF_OPERATIONS and not sender.is_guest:
-            user = (await fs.users.whoami()).user
-            call = evolve(call, is_view_only=actions.check(user, name, call.name, version_id is not None))
+            call = await _for_view(call, signed, name)
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
             response = await operation(call)
@@ -273,6 +277,21 @@ class S3:
             raise S3Error("SlowDown", "too many unsigned requests are under way; try again", {"Connection": "close"})
         if not await self._buckets.has_public(bucket):
             raise _not_public()
+
+
+async def _for_view(call: Call, signed: Request, operation: str) -> Call:
+    """Check an action that the cluster cannot tell from others.  Raises S3Error."""
+    user, action = await principal_of(call.fs.users), actions.action_of(operation, call.version_id is not None)
+    subject: Named = Tagged(call.name, ())
+    if user.uses_tags and call.key:
+        with suppress(FileNotFound):
+            subject = actions.tagged(await evolve(call, is_view_only=True).viewed_file())
+    if not actions.may_view(user, action, subject):
+        reason = user.reason(action, subject)
+        call.services.refusals.note(signed, user.name, call.sender.written, call.name, "PermissionDenied", reason)
+        raise S3Error("AccessDenied", f"the policies of {user.name} do not allow {operation} on {call.name!r}")
+    is_allowed = user.allows(action, subject) or user.allows(action & ~ON_OBJECTS, call.folder)
+    return evolve(call, is_view_only=is_allowed and not user.allows(STAT, subject))
 
 
 def _check_name(bucket: str, key: str) -> None:

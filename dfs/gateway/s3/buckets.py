@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
+from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.client.s3_metadata import MAX_BUCKET_TAGS, S3, with_tags
@@ -63,7 +64,7 @@ async def create_bucket(call: Call) -> Response:
     if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", BUCKET_NAMES)
-        if (acl or is_locking) and not (await call.fs.users.whoami()).user.may(Right.MANAGE, call.folder):
+        if (acl or is_locking) and not (await principal_of(call.fs.users)).may(Right.MANAGE, call.folder):
             raise S3Error("AccessDenied", "a public bucket, or one with object lock, needs the right manage")
         await call.buckets.mark(call.bucket, call.fs, properties)
         if acl:

@@ -26,6 +26,7 @@ from dfs.protocol.errors import FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
@@ -199,7 +200,7 @@ class Call:
         access = await self.fs.users.whoami()
         if access.user.admin or not access.protected:
             return lambda folder: True
-        return partial(reaches, access.user, actions)
+        return partial(reaches, Principal.of(access), actions)
 
     async def own_bucket(self) -> Bucket:
         """The bucket, for a user who has any right in it.  Raises S3Error."""

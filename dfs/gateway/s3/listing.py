@@ -10,13 +10,16 @@ from urllib.parse import quote, urlencode
 
 from dfs.client.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
 from dfs.gateway.http import Response
-from dfs.gateway.s3.auth.actions import may_see_tags
+from dfs.gateway.origin import facts_of
+from dfs.gateway.s3.auth.actions import may_see_tags, tagged
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.versions import FOREIGN, parse_id, show_id
-from dfs.protocol.messages import FileInfo, FilePage, Right, User
+from dfs.protocol.messages import GUEST, Action, FileInfo, FilePage, Layer
 from dfs.protocol.messages.history import VersionPage
+from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.statements import of_public
 
 OWNED = element("Owner", OWNER)
 _is_plain = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch  # what `quote` leaves as it is
@@ -47,16 +50,18 @@ async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
     if call.query.get("metadata") != "true":
         return lambda info: ""
     access = None if call.sender.is_guest else await call.fs.users.whoami()
-    public = (await call.buckets.get(call.bucket, cached=True)).settings.public.rules(call.folder)
-    user = access.user if access else User("guest", rules=public)
+    user = Principal.of(access) if access else Principal(GUEST)
+    public = (await call.buckets.get(call.bucket, cached=True)).settings.public
+    rules = Rules(Layer(call.folder, tuple(of_public(public, call.folder))))
+    user = user.in_buckets({call.folder: rules}, facts_of(call.request), int(1000 * call.services.runtime.wall_time()))
 
     def describe(info: FileInfo | None) -> str:
         if info is None:
             return ""
         headers, tags = to_headers(info), tags_of(properties_of(info))
         own = {name.title(): value for name, value in headers.items() if _is_element(name) and name.startswith(META)}
-        is_hidden = bool(own) and not user.may(Right.READ, info.name)
-        is_hidden |= bool(tags) and (access is None or not may_see_tags(user, info.name))
+        is_hidden = bool(own) and not user.allows(Action.GET.value, tagged(info))
+        is_hidden |= bool(tags) and not may_see_tags(user, tagged(info))
         if is_hidden and (access is None or access.protected):  # a job would take it for an object that has none
             raise S3Error("AccessDenied", f"this key may not read the metadata or tags of {info.name}; list without")
         shown = {name.lower(): headers[name] for name in ("Content-Type", *KEPT) if name in headers} | own

@@ -5,8 +5,7 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
-from dfs.client.iam.document import json_text
-from dfs.client.iam.public import parse_policy, render_policy
+from dfs.client.iam.public import exact_public, render_policy
 from dfs.client.s3_metadata import S3
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
@@ -41,7 +40,7 @@ async def get_policy(call: Call) -> Response:
     policy = (await call.own_bucket()).settings.public.policy
     if policy == PublicPolicy():
         raise S3Error("NoSuchBucketPolicy", "the bucket has no policy")
-    text = policy.text or render_policy(policy.rules, call.bucket)
+    text = render_policy(policy, call.bucket)
     return Response(200, {"Content-Type": "application/json"}, text.encode())
 
 
@@ -49,7 +48,7 @@ async def put_policy(call: Call) -> Response:
     await call.own_bucket()
     too_large = S3Error("PolicyTooLarge", f"a policy may have at most {MAX_POLICY} bytes")
     text = await call.payload().read(MAX_POLICY, too_large)
-    await _change(call, policy=PublicPolicy(parse_policy(text, call.bucket), json_text(text)))
+    await _change(call, policy=exact_public(text, call.bucket))
     return Response(204)
 
 

@@ -13,6 +13,7 @@ from attrs import evolve
 
 from dfs.client.names import is_bucket_name
 from dfs.client.s3_metadata import S3, checked
+from dfs.gateway import origin
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
@@ -61,7 +62,8 @@ async def visit(
     """:param s3: answers a request of S3 whose path names the bucket."""
 
     async def fetch(key: str, method: str = request.method, passed: tuple[str, ...] = ()) -> Response:
-        path, headers = f"/{name}/{key}", {each: request.headers[each] for each in passed if each in request.headers}
+        headers = {each: request.headers[each] for each in (*passed, *origin.HEADERS) if each in request.headers}
+        path = f"/{name}/{key}"
         asked = evolve(request, method=method, path=path, raw_path=quote(path), raw_query="", query={}, headers=headers)
         request.exchange.error = ""
         response = await s3(asked)

@@ -15,6 +15,7 @@ from dfs.client.api import Client
 from dfs.client.iam.document import BadPolicy, PolicyTooLarge
 from dfs.client.oidc.claims import person_of
 from dfs.gateway.http import Request, Response, parse_query
+from dfs.gateway.origin import facts_of
 from dfs.gateway.s3 import documents
 from dfs.gateway.s3.auth.authentication import sender_to_sts
 from dfs.gateway.s3.errors import S3Error, number, translate
@@ -85,7 +86,7 @@ class Sts:
     async def _as_sender(self, request: Request, body: bytes) -> Client:
         sender = await sender_to_sts(self._services, request, sha256(body).hexdigest())
         request.share.trust()
-        return (await self._services.client()).acting_as(sender.access_key)
+        return (await self._services.client()).acting_as(sender.access_key, facts_of(request, sender.written))
 
     async def _with_web_identity(self, request: Request, given: Parameters) -> dict[str, Any]:
         if not self._services.http.admit_guest(request):

@@ -19,12 +19,13 @@ if __name__ == "__main__":
 
 with atheris.instrument_imports() if __name__ == "__main__" else nullcontext():
     from dfs.client.iam.document import BadPolicy
-    from dfs.client.iam.public import parse_policy, render_policy
+    from dfs.client.iam.public import exact_public, render_policy
     from dfs.gateway.s3.auth.signature_v2 import read_link
     from dfs.gateway.s3.documents import answer
     from dfs.gateway.s3.errors import S3Error, translate
     from dfs.gateway.s3.forms.data import FormData
     from dfs.gateway.s3.forms.policy import parse_form_policy
+    from dfs.protocol.messages import PublicPolicy
 
 FORM_TYPE = "multipart/form-data; boundary=BOUNDARY"
 
@@ -82,12 +83,11 @@ def check_form(data):
 
 
 def check_policy(data):
-    """A policy gives rules only within its bucket, and none if it denies.  Written out again, it gives the same."""
-    if rules := _outcome(parse_policy, data, "box"):
-        assert all(rule.prefix.startswith("box/") and 0 < rule.rights < 16 for rule in rules)
-        statements = json.loads(data)["Statement"]
-        assert all(each["Effect"] == "Allow" for each in (statements if isinstance(statements, list) else [statements]))
-        assert _outcome(parse_policy, render_policy(rules, "box").encode(), "box") in (rules, None)
+    """A policy gives rules only within its bucket.  Written out again, its rules are the same."""
+    if (policy := _outcome(exact_public, data, "box")) and policy.rules:
+        assert all(rule.prefix.startswith("box/") and 0 < rule.rights < 16 for rule in policy.rules)
+        again = _outcome(exact_public, render_policy(PublicPolicy(policy.rules), "box").encode(), "box")
+        assert again is None or again.rules == policy.rules
 
 
 def check_link(data):

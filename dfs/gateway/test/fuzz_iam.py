@@ -15,7 +15,8 @@ from pathlib import Path
 
 from dfs.gateway.test.attempts import policy, statement
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.messages import NamedPolicyPage, PublicPage, table
+from dfs.protocol.messages import Access, Facts, NamedPolicyPage, Operation, Public, PublicPage, SetPublic, User, table
+from dfs.protocol.messages.rights import GET, LIST, Listing, Tagged, Throughout
 
 if __name__ == "__main__":
     import atheris
@@ -23,9 +24,11 @@ if __name__ == "__main__":
 with atheris.instrument_imports() if __name__ == "__main__" else nullcontext():
     from dfs.client.iam.fields import Fields
     from dfs.client.iam.policies import exact_policy, nearest_policy, policy_text
-    from dfs.client.iam.public import nearest_public
+    from dfs.client.iam.public import nearest_public, render_policy
     from dfs.client.sync.importing.iam_export import FILES, read_export
     from dfs.gateway.minio.sealing import Seal
+    from dfs.metaserver.tables.principals import with_policies
+    from dfs.protocol.rights.statements import check_limits
 
 
 def archive_of(**files):
@@ -39,15 +42,22 @@ def archive_of(**files):
 
 
 def check_policy(data):
-    """The nearest policy can be stored, and is the exact one if there is one.  Public rules stay in their bucket."""
+    """The nearest policy can be stored and judged, and is the exact one if there is one."""
     nearest, lost = nearest_policy("p", data)
     table.encode(NamedPolicyPage((nearest,)))
     json.loads(policy_text(nearest))
     with suppress(BadRequest):
         assert (exact_policy("p", data), ()) == (nearest, lost)
     public, left_out = nearest_public(data, "box")
-    table.encode(PublicPage(public.rules, ""))
-    assert all(rule.prefix.startswith("box/") and 0 < rule.rights < 16 for rule in public.rules)
+    table.encode(SetPublic(Operation(bytes(16), 1, 0), "box/", public, None, None))
+    table.encode(PublicPage(rules := Public(public).rules("box/"), ""))
+    assert all(rule.prefix.startswith("box/") and 0 < rule.rights < 16 for rule in rules)
+    json.loads(render_policy(public, "box"))
+    check_limits(nearest.statements), check_limits(public.statements)
+    user = with_policies(User("ann"), [nearest]).in_request(Facts("10.0.0.1"), 0)
+    table.encode(Access(user.user, True, layers=user.describe()))
+    for subject in Tagged("box/a", (("a", "b"),)), Listing(""), Listing("box/a/", "/"), Throughout("box/"):
+        user.reason(GET | LIST, subject).encode()
     "".join(lost + left_out).encode()
 
 
@@ -79,6 +89,14 @@ STATEMENTS = (
     statement("ListBucket", "box", Condition={"StringLike": {"s3:prefix": ["a/*"]}}),
     {"Effect": "Deny", "NotAction": "s3:GetObject", "Resource": "arn:aws:s3:::box/a/b*"},
 )
+CONDITIONS = {
+    "NotIpAddress": {"aws:SourceIp": ["10.0.0.0/8", "::1"]}, "Bool": {"aws:SecureTransport": True},
+    "DateLessThan": {"aws:CurrentTime": "2030-01-01T00:00:00Z"}, "NumericEquals": {"s3:ExistingObjectTag/a": 1},
+    "StringEquals": {"aws:Referer": "${aws:username}*${*}"}, "Null": {"s3:delimiter": "false"},
+}  # fmt: skip
+PATTERNS = statement("GetObject", "box/*.jp?", "box/one", Condition=CONDITIONS), {
+    "Effect": "Deny", "Action": "s3:*", "NotResource": "arn:aws:s3:::box/*/b",
+}  # fmt: skip
 KEY = {
     "parent": "ann", "secretKey": "svc-secret", "status": "on", "expiration": "2099-03-01T00:00:00Z", "quota": 5,
     "claims": {"sa-policy": "embedded-policy"}, "sessionPolicy": {"Statement": STATEMENTS[:1]}, "groups": ["team"],
@@ -94,7 +112,11 @@ EXPORT = {
 TARGETS = {
     "policy": (
         check_policy,
-        [policy(*(each | more for each in STATEMENTS)).encode() for more in ({}, {"Principal": "*"})],
+        [
+            policy(*(each | more for each in statements)).encode()
+            for statements in (STATEMENTS, PATTERNS)
+            for more in ({}, {"Principal": "*"})
+        ],
     ),
     "body": (check_body, [json.dumps(KEY).encode(), Seal(bytes(32), 0, bytes(8)).close(bytes(32), b"sealed")]),
     "archive": (check_archive, [archive_of(**EXPORT)]),

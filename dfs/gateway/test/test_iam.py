@@ -3,7 +3,6 @@
 import json
 from copy import deepcopy
 
-from dfs.client.iam.public import nearest_public
 from dfs.client.s3_metadata import with_tags
 from dfs.client.sync.importing.users import UsersReport, import_users
 from dfs.gateway.minio.api import MAX_BODY, PREFIX
@@ -145,13 +144,6 @@ class PolicyTests(IamCase):
             self.assertIn(action, text)
         self.s3.put_bucket_policy(**BOX, Policy=text)
 
-    def test_denial_for_guests(self):
-        """An import does not open a right that includes a denied action."""
-        denial = statement("AbortMultipartUpload", "box/*", effect="Deny", Principal="*")
-        text = policy(statement("GetObject PutObject", "box/*", Principal="*"), denial)
-        public, left_out = nearest_public(text.encode(), "box")
-        self.assertEqual(([rule.rights for rule in public.rules], len(left_out)), ([Right.READ], 1))
-
     def test_narrowed_key(self):
         """A narrowed key of admin is no admin.  Its own policy outlasts a pause, and ends with the key."""
         settings = KeySettings(own_policy=BUILT_IN["writeonly"])
@@ -219,8 +211,8 @@ class ImportTests(IamCase):
         """A dry run tells what the run does.  Later runs bring only changes, and end what the source has lost."""
         planned = self.bring(dry_run=True)
         self.assertFalse(self.writes(ANN))
-        self.assertEqual((self.bring(), len(planned.changed)), (planned, 3))
-        self.assertEqual(self.bring(), UsersReport(unchanged=3))
+        self.assertEqual((self.bring(), len(planned.changed)), (planned, 5))
+        self.assertEqual(self.bring(), UsersReport(unchanged=4))
         self.assertEqual([self.writes(SERVICE), self.writes(ANN), self.writes(ANN, "bob/a")], [True, True, False])
         self.widen()
         self.export["users"]["ann"]["secretKey"], self.export["svcaccts"] = "new-secret", {}
@@ -229,7 +221,7 @@ class ImportTests(IamCase):
         self.assertEqual([self.writes(SERVICE), self.writes(ANN), self.writes(renewed, "bob/a")], [False, False, True])
         self.export = {}
         self.assertEqual(self.bring(origin="another"), UsersReport())
-        self.assertEqual((len(self.bring().changed), self.writes(renewed), self.bring()), (2, False, UsersReport()))
+        self.assertEqual((len(self.bring().changed), self.writes(renewed), self.bring()), (3, False, UsersReport()))
 
     def test_own_user(self):
         """A user of dfs gets no key and no right from an import, not even through a policy that was imported."""
@@ -298,6 +290,22 @@ class ImportTests(IamCase):
             self.do(self.users.enable("ann"))
             self.bring()
             self.assertTrue(self.writes(ANN))
+
+    def test_groups(self):
+        """Members follow the source, unless only an admin here has changed them.  Nobody escapes a group's denial."""
+        self.bring()
+        self.do(self.users.change_group("team", drop="ann"))
+        self.assertEqual((self.bring().changed, self.writes(ANN)), ((), False))
+        self.export["groups"]["other"] = {"status": "enabled", "members": ["ann"]}
+        self.export["group_mappings"]["other"] = {"policy": "p"}
+        self.export["groups"]["team"]["members"] = []
+        self.bring()
+        self.assertEqual((self.do(self.users.get("ann")).groups, self.writes(ANN)), (("other",), True))
+        self.do(self.users.remove_group("team"))
+        self.export["users"]["bob"] = {"secretKey": "bob-secret", "status": "enabled"}
+        self.export["user_mappings"]["bob"], self.export["groups"]["team"]["members"] = {"policy": "p"}, ["bob"]
+        for _ in range(2):
+            self.assertEqual((len(self.bring().failed), self.writes(("bob", "bob-secret"), "bob/a")), (1, False))
 
     def test_parents(self):
         """Only root's service accounts become keys of admin.  Expired keys and disabled groups give nothing."""

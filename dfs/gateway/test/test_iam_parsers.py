@@ -8,7 +8,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.iam.actions import NAMES
 from dfs.client.iam.document import ARN
 from dfs.client.iam.policies import exact_policy, nearest_policy, policy_text
 from dfs.client.iam.public import nearest_public
@@ -18,15 +17,20 @@ from dfs.gateway.test import fuzz_iam
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.test_parsers import EDITS, seeded
 from dfs.metaserver.access.body_keys import derive
-from dfs.metaserver.tables.policy_rights import narrowed, with_policies
+from dfs.metaserver.tables.principals import narrowed, with_policies
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.messages import BUILT_IN, Action, Right, Rule, User
+from dfs.protocol.messages import BUILT_IN, Action, Facts, Layer, Public, User
+from dfs.protocol.rights.actions import NAMES
+from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.statements import of_public
 
 FROM_MC = bytes.fromhex(
     "a6eaecb171ad7197b9c64e656976c91832c493da1507e7c77699df60f3f6e09800ee14546cf9c9d34662aa4d951e65646483c0853c0e2785"
     "46596f50ac45fcab8438a075d8df43b76b216a5a7699ead8f4cc3e14dd9dc59b560312a7b43a5fdbed89b088bb"
 )
 AT_HOME = {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}
+HOME = Facts("10.0.0.1")
+ODD = {"StringEquals": {"s3:x-amz-acl": "private"}}
 PATTERNS = [
     "*",
     "*/*",
@@ -42,6 +46,7 @@ PATTERNS = [
     "*b",
     "box/${aws:username}/*",
     "box2/*",
+    "box/${jwt:sub}/*",
 ]
 STATEMENTS = st.lists(
     st.builds(
@@ -49,7 +54,7 @@ STATEMENTS = st.lists(
         st.sampled_from(["*", "Get*", "GetObject PutObject", "DeleteObject", "*Bucket", "ListBucket"]),
         st.sampled_from(PATTERNS),
         effect=st.sampled_from(["Allow", "Allow", "Deny"]),
-        Condition=st.sampled_from([{}, {}, {}, AT_HOME]),
+        Condition=st.sampled_from([{}, {}, {}, AT_HOME, ODD]),
     ),
     min_size=1,
     max_size=3,
@@ -61,13 +66,14 @@ REQUESTS = [
 
 
 def always_allows(statements, action, name):
-    """By the rules of IAM, whether conditions hold or not."""
+    """By the rules of IAM, at home, and whatever the keys and variables are that dfs lacks."""
     effects = set()
     for each in statements:
         pattern = each["Resource"][0].removeprefix(ARN).replace("${aws:username}", "ann")
+        pattern = pattern.replace("${jwt:sub}", "*" if each["Effect"] == "Deny" else "nobody")
         if fnmatchcase(name, pattern) or name == f"{pattern}/":
             if any(fnmatchcase(f"s3:{NAMES[action]}", word) for word in each["Action"]):
-                effects |= {each["Effect"]} - ({"Allow"} if each["Condition"] else set())
+                effects |= {each["Effect"]} - ({"Allow"} if each["Condition"] == ODD else set())
     return effects == {"Allow"}
 
 
@@ -87,30 +93,39 @@ class IamParserTests(SynchronousTestCase):
     def test_never_wider(self, first, second):
         """Attached together, narrowed or public, policies allow no more than IAM; and the same if they have no gap."""
         (one, lost), (other, also_lost) = (nearest_policy("p", policy(*each).encode()) for each in (first, second))
-        both, key = with_policies(User("ann"), [one, other]), narrowed(with_policies(User("ann"), [one]), other)
+        both, key = with_policies(User("ann"), [one, other]), narrowed(with_policies(User("ann"), [one]), other, "key")
         public, _ = nearest_public(policy(*(each | {"Principal": "*"} for each in first)).encode(), "box")
+        buckets = {"box/": Rules(Layer("", tuple(of_public(Public(public), "box/"))))}
+        guest = Principal(User("guest")).in_buckets(buckets, HOME, 0)
+        both, key = both.in_request(HOME, 0), key.in_request(HOME, 0)
         compare = self.assertLessEqual if lost or also_lost else self.assertEqual
         for action, name in REQUESTS:
             alone = [always_allows(each, action, name) for each in (first, second)]
-            compare(bool(both.actions(name) & action), always_allows(first + second, action, name))
-            compare(bool(key.actions(name) & action), all(alone))
-            self.assertLessEqual(User("", public.rules).may(action, name), alone[0])
+            compare(both.allows(action.value, name), always_allows(first + second, action, name))
+            compare(key.allows(action.value, name), all(alone))
+            self.assertLessEqual(guest.allows(action.value, name), alone[0])
 
     def test_inexact(self):
         """What cannot be enforced is refused, and the statement is named."""
         for odd in (
-            statement("GetObject", "box/*.png"),
-            statement("GetObject", "box/one"),
             statement("GetObject", "box/${jwt:sub}/*"),
             statement("GetObjekt", "box/*"),
-            statement("GetObject", "box/*", Condition=AT_HOME),
-            statement("GetObject", "box/*", Principal="*"),
-            {"Effect": "Deny", "Action": "s3:*", "NotResource": f"{ARN}box/*"},
+            statement("GetObject", "box/*", Condition=ODD),
+            statement("GetObject", "box/*", Condition={"StringEqualsIfExists": {"aws:Referer": "x"}}),
+            statement("GetObject", "box/*", Condition={"StringLike": {"aws:SourceIp": "10.*"}}),
+            statement("GetObject", "box/*", Condition={"DateLessThan": {"aws:CurrentTime": "2030-01-01"}}),
+            statement("GetObject", "box/*", NotPrincipal="*"),
             {"Effect": "Allow", "Action": "admin:CreateUser"},
         ):
             text = policy(statement("*", "*"), odd | {"Sid": "odd"}).encode()
             self.assertIn('statement 2 ("odd"): ', self.assertRaises(BadRequest, exact_policy, "p", text).message)
             self.assertFalse(nearest_policy("p", text)[0].admin)
+
+    def test_usual_policies_need_no_statements(self):
+        """So servers of 0.4.0 take them during an upgrade."""
+        for actions in "*", "Get* List*", "Put* Delete*", "ListBucket GetObject PutObjectLegalHold":
+            text = policy(statement(actions, "box", "box/a", "box/a/*", "box/a*"), fuzz_iam.STATEMENTS[1])
+            self.assertEqual(exact_policy("p", text.encode()).statements, ())
 
     def test_written_again(self):
         """The document that is shown for a policy means the same, also as Windows saves it."""
@@ -119,10 +134,11 @@ class IamParserTests(SynchronousTestCase):
             self.assertTrue(exact_policy("p", policy_text(each).encode(encoding)).means(each))
 
     def test_nearest_public(self):
-        """A bucket keeps the public rights that no Deny touches."""
-        statements = statement("GetObject", "box/a/*", "box/b/*"), statement("*", "box/b/c/*", effect="Deny")
-        public, left_out = nearest_public(policy(*(each | {"Principal": "*"} for each in statements)).encode(), "box")
-        self.assertEqual((public.rules, public.text, len(left_out)), ((Rule("box/a/", Right.READ),), "", 1))
+        """A Deny for somebody else may be meant for guests too."""
+        denial = statement("*", "box/c/*", effect="Deny", Principal="x")
+        text = policy(statement("GetObject", "box/*", Principal="*"), denial)
+        public, left_out = nearest_public(text.encode(), "box")
+        self.assertEqual(([each.denies for each in public.statements], public.text, len(left_out)), ([0, 1], "", 1))
 
     def test_sealing(self):
         """A body of the real `mc` opens.  One that lacks its last fragment does not."""

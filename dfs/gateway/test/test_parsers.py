@@ -14,11 +14,11 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.iam.document import ARN, BadPolicy, PolicyTooLarge
-from dfs.client.iam.public import parse_policy, render_policy
+from dfs.client.iam.public import exact_public, render_policy
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.forms.policy import parse_form_policy
 from dfs.gateway.test import fuzz
-from dfs.protocol.messages import Right, Rule
+from dfs.protocol.messages import PublicPolicy, Right, Rule
 from dfs.protocol.messages.public import MAX_POLICY, merged
 
 seeded = settings(max_examples=80, derandomize=True, deadline=None, database=None, suppress_health_check=HealthCheck)
@@ -39,7 +39,7 @@ def statement(**changes):
 
 
 def rules_of(*statements):
-    return parse_policy(json.dumps({"Statement": statements}).encode(), "box")
+    return exact_public(json.dumps({"Statement": statements}).encode(), "box").rules
 
 
 class ParserTests(SynchronousTestCase):
@@ -96,7 +96,7 @@ class ParserTests(SynchronousTestCase):
     @given(st.lists(st.builds(Rule, TEXTS.map("box/".__add__), st.integers(1, 15)), max_size=5))
     def test_policy(self, rules):
         """Any rules come back from the policy that is written for them."""
-        self.assertEqual(parse_policy(render_policy(rules, "box").encode(), "box"), merged(rules))
+        self.assertEqual(exact_public(render_policy(PublicPolicy(rules), "box").encode(), "box").rules, merged(rules))
 
     def test_actions_and_resources(self):
         """Each action counts only on its kind of resource."""
@@ -107,20 +107,18 @@ class ParserTests(SynchronousTestCase):
     def test_inexact(self):
         """What rights cannot keep exactly is refused, and the statement is named."""
         for changes in (
-            {"Effect": "Deny"},
+            {"Effect": "Deny", "Action": "s3:GetObjectAttributes"},
             {"Principal": {"AWS": "arn:aws:iam::1:user/anna"}},
             {"NotAction": "s3:PutObject"},
             {"Action": "s3:GetObjectV*"},
             {"Action": "s3:GetObjectVersion"},
             {"Action": "s3:ListBucket"},
-            {"Resource": f"{ARN}box/one-object"},
-            {"Resource": f"{ARN}box/*.png"},
             {"Resource": f"{ARN}box/${{aws:username}}/*"},
             {"Resource": f"{ARN}other/*"},
-            {"Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}},
-            {"Condition": {"StringEquals": {"s3:prefix": "a"}}},
+            {"Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/33"}}},
+            {"Condition": {"StringEquals": {"s3:x-amz-acl": "private"}}},
         ):
             error = self.assertRaises(BadPolicy, rules_of, statement(), statement(Sid="mine", **changes))
             self.assertIn('statement 2 ("mine"): ', str(error))
-        self.assertRaises(PolicyTooLarge, parse_policy, bytes(MAX_POLICY + 1), "box")
-        self.assertRaises(BadPolicy, parse_policy, b"[" * 10_000, "box")
+        self.assertRaises(PolicyTooLarge, exact_public, bytes(MAX_POLICY + 1), "box")
+        self.assertRaises(BadPolicy, exact_public, b"[" * 10_000, "box")

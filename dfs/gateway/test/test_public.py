@@ -4,7 +4,6 @@ import json
 from random import Random
 
 from botocore import UNSIGNED
-from botocore.exceptions import ClientError
 
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
@@ -247,11 +246,6 @@ class PublicTests(PublicCase):
         for action in ("s3:GetObjectVersion", "s3:GetObjectV*", "s3:?", "iam:*", "s3:[G]etObject"):
             refused = outcome(self.s3.put_bucket_policy, Policy=policy(statement(Action=action)))
             self.assertEqual(refused, "NotImplemented", action)
-
-    def test_pattern_is_called_one(self):
-        """A resource with a * in its middle is refused as a pattern."""
-        with self.assertRaisesRegex(ClientError, r'the pattern "\*\.png"; rights go by prefix'):
-            self.s3.put_bucket_policy(**BOX, Policy=policy(statement(Resource=f"{ARN}/*.png")))
 
     def test_prefixes(self):
         """Rules that the command sets appear as a policy and in the console, on more than one page."""

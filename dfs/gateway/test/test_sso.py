@@ -152,6 +152,15 @@ class WebIdentityTests(ProviderCase):
             end()
             self.assertEqual(self.reads(keys), DENIED)
 
+    def test_wider_denial(self):
+        """A denying rule that is newer than a sign-in counts, since nobody knows whether the person meets it."""
+        self.wait(self.fs.users.set_policy("no", policy("*", Effect="Deny").encode()))
+        self.add([*RULES, "groups=staff:no"])
+        denied, before = self.exchange(), self.exchange(self.provider.token(groups="root"))
+        self.add([*RULES, "groups=s*:no"])
+        after = self.exchange(self.provider.token(groups="root"))
+        self.assertEqual([self.reads(keys) for keys in (denied, before, after)], [DENIED, DENIED, ["", ""]])
+
     def test_own_folder(self):
         """Its name does not come from what a person can type, unless an admin says so."""
         self.wait(self.fs.users.set_policy("a", policy("box/${aws:username}/*").encode()))

@@ -82,10 +82,10 @@ class AssumeRoleTests(TemporaryKeyCase):
 
     def test_what_cannot_be_obeyed(self):
         """No key is issued for a policy or a parameter that would be ignored."""
-        by_address = policy("box/*", Condition={"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}})
+        by_acl = policy("box/*", Condition={"StringEquals": {"s3:x-amz-acl": "private"}})
         for arguments, code in (
-            ({"Policy": by_address}, "MalformedPolicyDocument"),
-            ({"Policy": policy("box/*/x")}, "MalformedPolicyDocument"),
+            ({"Policy": by_acl}, "MalformedPolicyDocument"),
+            ({"Policy": policy("box/${jwt:sub}/*")}, "MalformedPolicyDocument"),
             ({"Policy": "{"}, "MalformedPolicyDocument"),
             ({"Policy": policy(*(f"box/{n:0100}*" for n in range(30)))}, "ValidationError"),
             ({"PolicyArns": [{"arn": "arn:aws:iam::aws:policy/readonly"}]}, "ValidationError"),
@@ -145,11 +145,10 @@ class AssumeRoleTests(TemporaryKeyCase):
         error = self.assertRaises(BadName, self.wait, self.fs.users.temporary_key(label="é" * 33))
         self.assertIn("64 bytes", error.hint)
 
-    def test_object_within_a_prefix(self):
-        """A policy may name a single object that one of its prefixes covers, as Lakekeeper's do."""
-        self.assertEqual(self.reads(self.assume(self.keys, Policy=policy("box/a/", "box/a/*"))), ["", "AccessDenied"])
-        beside = policy("box/a", "box/a/*")
-        self.assertEqual(self.refusal(self.assume, self.keys, Policy=beside), "MalformedPolicyDocument")
+    def test_patterns(self):
+        """A session policy may name single objects, as Lakekeeper's do, and have a * within a path, as Nessie's do."""
+        for resources in ("box/a/", "box/a/*"), ("box/a/1",), ("box/a*/?",):
+            self.assertEqual(self.reads(self.assume(self.keys, Policy=policy(*resources))), ["", "AccessDenied"])
 
     def test_token_is_needed_whole(self):
         """A token that is missing, cut, of another key or altered is refused."""

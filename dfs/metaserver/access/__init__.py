@@ -3,8 +3,9 @@
 ::
 
     guard           the one place where rights are checked, by the table in dfs.protocol.messages.table
-    actions         which actions of a named policy a request takes
-    public          what the public rules of buckets add for those who come through a gateway
+    decisions       the judge, with the names behind file ids, the tags of files, and public buckets
+    public          the statements of buckets, for those who come through a gateway
+    own_keys        what users may do with their own keys
     session_grants  what an answer allows at chunk servers
     user_keys       whose key a number is, and its secret, which the tables hold sealed
     temporary_keys  what the key of a session token may do

@@ -1,8 +1,10 @@
 """The audit log: one line of JSON for each login, change and refusal that this member answered.
 
 Lines wait in memory for up to a second and are written on a thread, without a sync: the log never holds a request up.
-It is bounded: when ``audit.log`` has half of the size, it replaces ``audit.log.1``.  Refusals of strangers are bounded
-in each second too, so that they cannot push the history out quickly.  Lines that were left out are counted in the log.
+It is bounded: a file that has half of its share replaces the one with ``.1``.
+
+Refusals must not push other lines out.  Those of one key and address are counted, and the count is written once a
+minute.  These counts and all refusals of strangers go to a second file.  Lines that were left out are counted too.
 
 Where the disk is to rest, a login alone does not wake it, because gateways and monitors log in by themselves.
 """
@@ -13,18 +15,22 @@ import json
 import re
 from datetime import UTC, datetime
 from enum import Enum
+from functools import lru_cache
 from typing import Any
 
-from attrs import asdict
+from attrs import Factory, asdict, define
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.errors import PermissionDenied, Unavailable
 from dfs.protocol.messages import AdmitPerson, FileInfo, IssuedKey, NewKey, NotifyTarget, Operation, RevokeKeys
-from dfs.protocol.messages.rights import Rank, Rights
+from dfs.protocol.messages.audit import AUDIT_PIECES, FILE_HEAD, AuditPage, ReadAudit
+from dfs.protocol.messages.rights import Chunks, Rank, Rights, name_of
+from dfs.protocol.messages.users import PIECE_LENGTH
+from dfs.protocol.rights.actions import action_name
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
@@ -32,82 +38,183 @@ from dfs.runtime.locks import Lock
 
 _log = Logger()
 
-FILE_NAME = "audit.log"
+FILE_NAMES = {False: "audit.log", True: "audit-refused.log"}
+REFUSED_SHARE = 8  # the second file has an eighth of the size
 DELAY = 1.0
+COUNTING = 60.0  # seconds
 MAX_WAITING = 8 << 20  # bytes
 LINE_LENGTH = 200  # about, without names
 MAX_HELD = 1 << 20  # bytes of lines that wait for a resting disk
 MAX_STRANGERS = 10  # lines in one DELAY
+MAX_SOURCES = 1024  # keys and addresses whose refusals are counted
+MAX_KINDS = 8  # different refusals of one of them that get a line of their own
 
 Line = dict[str, Any]
+Waiting = list[tuple[float, Line]]
+
+
+class Denial(PermissionDenied):
+    """A refusal by the judge.  Only the log gets the ``reason``, since it may quote another's policy."""
+
+    actions, reason = 0, ""
+
+
+@define
+class _Source:
+    """The refusals of one key and address.  ``last`` stands for the ``count`` that have no line yet."""
+
+    last: Line
+    kinds: set[str] = Factory(set)
+    count: int = 0
 
 
 class AuditLog:
     """
-    Writes the audit log, which rotates between two files.
+    Writes and reads the audit log.
 
-    :param size: bytes of both files together; with 0 nothing is written.
+    :param size: bytes of all its files together; with 0 nothing is written.
     :param disk_rests: lines that can wait do so until another line is written, or :meth:`flush` is called.
     """
 
     def __init__(self, runtime: Runtime, disk: IDisk, folder: str, size: int, disk_rests: bool = False) -> None:
         self._disk_rests = disk_rests
         self._runtime, self._disk = runtime, disk
-        self._path, self._size = f"{folder}/{FILE_NAME}", size
-        self._waiting: list[tuple[float, Line]] = []
-        self._length = self._strangers = self._left_out = 0
+        self._paths = {is_second: f"{folder}/{name}" for is_second, name in FILE_NAMES.items()}
+        self._sizes = {False: size - size // REFUSED_SHARE, True: size // REFUSED_SHARE}
+        self._waiting: dict[bool, Waiting] = {False: [], True: []}
+        self._sources: dict[tuple[str, ...], _Source] = {}
+        self._length = self._strangers = 0
+        self._left_out = {False: 0, True: 0}
         self._timer: IDelayedCall | None = None
+        self._counting: IDelayedCall | None = None
         self._writing = Lock()
         self._stopped = not size
 
-    def note(self, line: Line, is_stranger: bool = False, can_wait: bool = False) -> None:
+    def note(self, line: Line, can_wait: bool = False, is_second: bool = False) -> None:
         """Fields that are empty are not written."""
         if self._stopped:
             return
-        self._strangers += is_stranger
-        if self._length >= MAX_WAITING or (is_stranger and self._strangers > MAX_STRANGERS):
-            self._left_out += 1
+        if self._length >= MAX_WAITING:
+            self._left_out[is_second] += 1
         else:
-            self._waiting.append((self._runtime.wall_time(), line))
+            self._waiting[is_second].append((self._runtime.wall_time(), line))
             self._length += LINE_LENGTH + sum(map(len, line.get("names", ())))
         if not (can_wait and self._disk_rests and self._length < MAX_HELD):
             self.flush()
 
+    def note_refusal(self, line: Line, is_stranger: bool, count: int = 1) -> None:
+        """Write the first of its kind, and count the others."""
+        if self._stopped:
+            return
+        host = str(line.get("address", "")) if line.get("gateway") else str(line.get("address", "")).rpartition(":")[0]
+        key = str(line.get("access_key") or line.get("key")), str(line.get("user")), host
+        if key not in self._sources and len(self._sources) >= MAX_SOURCES // (2 if is_stranger else 1):
+            self.leave_out(count)
+            return
+        source = self._sources.setdefault(key, _Source(line))
+        kind = repr((line.get("request"), line.get("names", ())[:1], line.get("outcome")))
+        has_room = len(source.kinds) < MAX_KINDS and not (is_stranger and self._strangers >= MAX_STRANGERS)
+        if has_room and kind not in source.kinds:
+            source.kinds.add(kind)
+            self._strangers += is_stranger
+            self.note(line, is_second=is_stranger)
+            count -= 1
+        source.last, source.count = line | {"names": line.get("names", ())[:1], "arguments": ()}, source.count + count
+        self._count_later()
+
+    def leave_out(self, count: int) -> None:
+        """Count refusals that get no line."""
+        self._left_out[True] += count
+        self._count_later()
+
+    def _count_later(self) -> None:
+        if self._counting is None and not self._stopped and (self._sources or self._left_out[True]):
+            self._counting = self._runtime.reactor.callLater(COUNTING, self._write_counts)
+
+    def _write_counts(self) -> None:
+        """A source is forgotten after a minute without a repeated refusal."""
+        self._sources = {key: source for key, source in self._sources.items() if source.count}
+        for source in self._sources.values():
+            self.note(source.last | {"count": source.count}, is_second=True)
+            source.count = 0
+        if count := self._left_out[True]:
+            self._left_out[True] = 0
+            self.note({"left_out": count}, is_second=True)
+        self._counting = None
+        self._count_later()
+
     def flush(self) -> None:
         """Write what waits, after DELAY."""
-        if self._timer is None and not self._stopped and (self._waiting or self._strangers):
+        if self._timer is None and not self._stopped and self._length:
             self._timer = self._runtime.reactor.callLater(DELAY, self._writing.run, self._flush)
 
     def stop(self) -> Deferred[None]:
         """Write what waits."""
+        counting = self._counting
+        self._write_counts()
         self._stopped = True
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        for timer in counting, self._counting:
+            if timer is not None and timer.active():
+                timer.cancel()
         return self._writing.run(self._flush)
 
-    async def _flush(self) -> None:
-        lines, left_out = self._waiting, self._left_out
-        self._waiting, self._timer = [], None
-        self._length = self._strangers = self._left_out = 0
-        if not lines:
-            return
-        gap = [(self._runtime.wall_time(), {"left_out": left_out})] if left_out else []
+    async def read(self, request: ReadAudit) -> AuditPage:
+        """The lines that wait are written first.  Raises Unavailable."""
+        if not request.head:
+            await self._writing.run(self._flush)
         try:
-            await self._runtime.threads.run(self._write, lines + gap)
+            return await self._writing.run(self._runtime.threads.run, self._read, request)
         except DiskError as error:
-            self._left_out += left_out + len(lines)
-            _log.warn("the audit log cannot be written: {error}", error=error)
+            raise Unavailable(f"the audit log cannot be read: {error}") from None
 
-    def _write(self, lines: list[tuple[float, Line]]) -> None:
-        data = "".join(_encode(time, line) for time, line in lines).encode()
-        length = self._disk.stat(self._path).length if self._disk.exists(self._path) else 0
-        if length and length + len(data) > self._size // 2:
-            self._disk.rename(self._path, f"{self._path}.1")
+    async def _flush(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+        waiting, self._waiting, self._timer = self._waiting, {False: [], True: []}, None
+        self._length = self._strangers = 0
+        for is_second, lines in waiting.items():
+            if not lines:
+                continue
+            left_out, self._left_out[False] = (0, self._left_out[False]) if is_second else (self._left_out[False], 0)
+            gap = [(self._runtime.wall_time(), {"left_out": left_out})] if left_out else []
+            try:
+                await self._runtime.threads.run(self._write, is_second, lines + gap)
+            except DiskError as error:
+                self._left_out[is_second] += left_out + len(lines)
+                _log.warn("the audit log cannot be written: {error}", error=error)
+
+    def _write(self, is_second: bool, lines: Waiting) -> None:
+        data, path = "".join(_encode(time, line) for time, line in lines).encode(), self._paths[is_second]
+        length = self._disk.stat(path).length if self._disk.exists(path) else 0
+        if length and length + len(data) > self._sizes[is_second] // 2:
+            self._disk.rename(path, f"{path}.1")
             length = 0
-        file = self._disk.open(self._path, create=True)
+        file = self._disk.open(path, create=True)
         try:
             is_torn = length > 0 and file.pread(1, length - 1) != b"\n"
             file.pwrite([b"\n" + data if is_torn else data], length)
+        finally:
+            file.close()
+
+    def _read(self, request: ReadAudit) -> AuditPage:
+        path = self._paths[request.of_refusals]
+        paths = [each for each in (f"{path}.1", path) if self._disk.exists(each)]
+        heads = [self._bytes(each, FILE_HEAD, 0) for each in paths]
+        is_known = bool(request.head) and request.head in heads
+        first, offset = (heads.index(request.head), request.offset) if is_known else (0, 0)
+        for each, head in zip(paths[first:], heads[first:], strict=True):
+            if data := self._bytes(each, AUDIT_PIECES * PIECE_LENGTH, offset):
+                pieces = tuple(data[at : at + PIECE_LENGTH] for at in range(0, len(data), PIECE_LENGTH))
+                return AuditPage(pieces, head, offset + len(data))
+            offset = 0
+        return AuditPage((), request.head, request.offset)
+
+    def _bytes(self, path: str, most: int, offset: int) -> bytes:
+        if (length := min(most, self._disk.stat(path).length - offset)) <= 0:
+            return b""
+        file = self._disk.open(path, writable=False)
+        try:
+            return file.pread(length, offset)
         finally:
             file.close()
 
@@ -119,14 +226,18 @@ def _encode(time: float, line: Line) -> str:
 
 def describe(row: Rights, request: Any, outcome: object) -> Line:
     """What a request was about, and how it ended: ``outcome`` is the answer or the error.  Never a secret."""
-    subjects = [subject[0] if isinstance(subject, tuple) else subject for _, subject in row.needs(request)]
+    needs = list(row.needs(request))
+    subjects = [it.file_id if isinstance(it, Chunks) else it if isinstance(it, int) else name_of(it) for _, it in needs]
+    denial = outcome if isinstance(outcome, Denial) else None
     parts = getattr(outcome, "outcomes", ())
     files = [outcome, *[getattr(part, "info", None) for part in parts]]
     subjects += [file.name for file in files if isinstance(file, FileInfo)]
     line: Line = {
+        "action": _action((denial.actions,) if denial else tuple({actions: None for actions, _ in needs})),
         "names": list({subject: None for subject in subjects if isinstance(subject, str)}),
         "file_ids": list({subject: None for subject in subjects if isinstance(subject, int)}),
-        "outcome": type(outcome).__name__ if isinstance(outcome, Exception) else "ok",
+        "outcome": "PermissionDenied" if denial else type(outcome).__name__ if isinstance(outcome, Exception) else "ok",
+        "reason": denial and denial.reason,
         "failed": [part.refusal.message for part in parts if getattr(part, "refusal", None)],
         "new_key": isinstance(outcome, NewKey) and access_key_id(outcome.number),
     }
@@ -138,6 +249,11 @@ def describe(row: Rights, request: Any, outcome: object) -> Line:
     if row.rank is Rank.ADMIN:
         line["arguments"] = asdict(request, filter=_is_shown, value_serializer=_shown)
     return line
+
+
+@lru_cache(256)
+def _action(choices: tuple[int, ...]) -> str:
+    return ",".join(filter(None, dict.fromkeys(map(action_name, choices))))
 
 
 def describe_temporary(token: bytes) -> Line:

@@ -1,7 +1,7 @@
 """The one place where a metadata server checks rights: each request of a client passes :meth:`Guard.serve`.
 
-Users and rules are in memory, so a request by name costs no read; one by file id costs one, unless an admin asks.  A
-batch is refused whole.  A member's memory may lag behind the log, so:
+Users and policies are in memory, so a request by name costs no read; one by file id costs one, unless an admin asks.
+A batch is refused whole.  A member's memory may lag behind the log, so:
 
 - it catches up before it refuses;
 - a read, which catches up by itself, is checked again if the users changed meanwhile;
@@ -11,46 +11,68 @@ batch is refused whole.  A member's memory may lag behind the log, so:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import lru_cache
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.internet.defer import CancelledError
 
-from dfs.metaserver.access import actions, public
-from dfs.metaserver.access.audit import AuditLog, Line, describe, describe_temporary
+from dfs.codec.record import record
+from dfs.metaserver.access import own_keys, public
+from dfs.metaserver.access.audit import AuditLog, Denial, Line, describe, describe_temporary
+from dfs.metaserver.access.decisions import NamedNeed, decide
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys, check_reach
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries, visible
-from dfs.metaserver.tables.policy_rights import without_admin
+from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.principals import without_admin
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages import Right, User, table
+from dfs.protocol.messages import Action, Right, table
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.keys import Claim
-from dfs.protocol.messages.rights import Below, Chunks, Need, Rank, Rights
+from dfs.protocol.messages.permits import LISTINGS
+from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Rank, Rights, name_of
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
+from dfs.protocol.rights.actions import action_name
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.security.logins import ANONYMOUS, access_key_id
+from dfs.protocol.values import FileId
 
 LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
 ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
-OPEN_GUEST = evolve(GUEST, admin=True)
-UNSIGNED = evolve(GUEST)  # whoever sends a gateway a request without a signature
+NOBODY, OPEN_GUEST = Principal(GUEST), Principal(evolve(GUEST, admin=True))
+UNSIGNED = Principal(GUEST)  # whoever sends a gateway a request without a signature
+LOOKUPS = (m.GetSigningKey, m.GetChosenSigningKey, m.CheckSignature)
+"""A gateway asks these for a client whom it does not know yet."""
+OTHER_HALVES = (m.CreateUpload, m.FinishCodedUploads)
+"""Another request of the same upload stands in the audit log."""
+_VERBS = {STAT: "see", ANY: "see", Action.CREATE_BUCKET.value: "create", Action.DELETE_BUCKET.value: "delete"}
+_VERBS |= {right.value: str(right.name).lower() for right in (Right.READ, Right.WRITE, Right.DELETE)}
 
-Handler = Callable[[Any, User], Awaitable[object]]
+Handler = Callable[[Any, Principal], Awaitable[object]]
 
 
-@frozen
+@record
 class Caller:
     """
     The sender of a request.  ``key`` is None for a guest; ``gateway`` is who asks in this caller's name.  A temporary
-    key has a ``token``.
+    key has a ``token``.  ``facts`` is None if an older gateway asks.
     """
 
     key: int | None
+    facts: m.Facts | None
     gateway: Caller | None = None
     token: bytes = b""
+
+
+@lru_cache(1024)
+def _facts_of(address: str, is_sealed: bool) -> m.Facts:
+    """What goes over loopback is as safe as what is encrypted."""
+    host = address.rpartition(":")[0].removeprefix("::ffff:")
+    return m.Facts(host, is_sealed or host.startswith("127.") or host == "::1")
 
 
 class Guard:
@@ -71,20 +93,15 @@ class Guard:
         may be newer than this member's memory.
         """
         accounts = self._services.machine.accounts
-        user = accounts.holder(claim.key) if claim.key in accounts.by_key else self._keys.find(claim.key)
-        if user is None and claim.key not in accounts.revoked:
-            self._leading()
-        login = self._temporary_login(token) if token else self._keys.login(claim.key)
+        try:
+            login = self._temporary.login(token) if token else self._keys.login(claim.key)
+        except PermissionDenied:
+            if token or claim.key not in accounts.revoked:
+                self._leading()
+            raise
         if (login.user, login.key) != (claim.user, claim.key):
             raise PermissionDenied(f"permission denied: this key does not belong to {claim.user!r}", LOG_IN)
         return login.secret
-
-    def _temporary_login(self, token: bytes) -> Login:
-        try:
-            return self._temporary.login(token)
-        except PermissionDenied:
-            self._leading()  # a provider's rule may be newer than this member's memory
-            raise
 
     def note_refused(self, claim: Claim, address: str) -> None:
         self.note_login(claim.user, claim.key, address, is_refused=True)
@@ -93,13 +110,16 @@ class Guard:
         line: Line = {"user": user, "key": access_key_id(key), "address": address, "request": "Login"}
         if token:
             line |= describe_temporary(token)
-        self._audit.note(line | {"outcome": "PermissionDenied" if is_refused else "ok"}, is_refused, not is_refused)
+        if is_refused:
+            self._audit.note_refusal(line | {"outcome": "PermissionDenied"}, is_stranger=True)
+        else:
+            self._audit.note(line | {"outcome": "ok"}, can_wait=True)
 
     async def serve(self, peer: PeerInfo, request: object, handler: Handler) -> object:
         """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""
-        caller = Caller(peer.key if peer.user else None, None, peer.token)
+        caller = Caller(peer.key if peer.user else None, _facts_of(peer.address, peer.sealed), None, peer.token)
         if isinstance(request, m.AsUser):
-            caller, request = Caller(request.key, caller, request.token), table.unwrap(request)
+            caller, request = Caller(request.key, request.facts, caller, request.token), table.unwrap(request)
         row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
@@ -111,7 +131,8 @@ class Guard:
             if isinstance(error, PermissionDenied) and not peer.level:  # older clients would retry an unknown error
                 raise Forbidden(error.message, error.hint) from None
             raise
-        if row.changes or (self._services.config.audit_reads and row.needs(request)):
+        is_logged = row.changes or (self._services.config.audit_reads and list(row.needs(request)))
+        if is_logged and not isinstance(request, OTHER_HALVES):
             self._note(peer, caller, row, request, answer)
         return answer
 
@@ -121,17 +142,19 @@ class Guard:
             self._leading()
         accounts = machine.accounts
         try:
-            user, request = await self._check(caller, row, request)
+            user, admitted = await self._check(caller, row, request)
         except PermissionDenied:
             await self._catch_up(caller)
-            user, request = await self._check(caller, row, request)
+            user, admitted = await self._check(caller, row, request)
         if row.changes:
-            return await handler(request, user)
+            return await handler(admitted, user)
         try:
-            answer = await handler(request, user)
+            answer = await handler(admitted, user)
+            if user.uses_tags:  # the name may have got another file since the check
+                await self._check(caller, row, request)
             return answer if user.admin else _visible(answer, user)
         finally:  # an error tells something too
-            if machine.accounts is not accounts and self._user(caller) != user:
+            if machine.accounts is not accounts and not self._user(caller).has_rights_of(user):
                 raise NotReady("the user's rights changed during the request")
 
     async def _catch_up(self, caller: Caller) -> None:
@@ -141,7 +164,7 @@ class Guard:
             if caller.key is not None:  # a guest is refused at once, also while nobody leads
                 raise
 
-    async def _check(self, caller: Caller, row: Rights, request: object) -> tuple[User, object]:
+    async def _check(self, caller: Caller, row: Rights, request: object) -> tuple[Principal, object]:
         """Authorise a request.  Returns the user, and the request to pass to the handler.  Raises PermissionDenied."""
         user = self._user(caller)
         if row.login and None in (caller.key, (caller.gateway or caller).key):
@@ -152,27 +175,24 @@ class Guard:
             check_reach(caller.token, request)
         if user.admin:
             return user, request
-        may_be_public = caller.gateway is not None and public.applies(request)
-        _check_rank(GUEST if user is UNSIGNED and not may_be_public else user, row.rank)
-        needs = asked = list(row.needs(request))
-        if any(isinstance(subject, int | Chunks) for _, subject in asked):
-            needs, unknown = await self._services.database.read(visible.by_name, asked)
-            request = _without(request, unknown) if unknown else request
-        lacking = public.beyond(user, needs) if may_be_public else []
-        if user.denied:
-            lacking = [need for need in lacking if not actions.denies(user, request, need)]
-        granted = await self._services.database.read(public.granted, lacking) if lacking else {}
-        for need in needs:
-            if need not in granted and not (_permits(user, request, need) if user.allowed else _has(user, need)):
-                raise _refusal(user, need, is_named=need in asked)
-        if user.allowed:
-            user = actions.for_listing(user, request)
-        if granted and user.denied:  # such a user has permits in place of rules
-            permits = (m.Permit(rule.prefix, rule.rights) for rule in granted.values())
-            return evolve(user, allowed=(*user.allowed, *permits)), request
-        return evolve(user, rules=(*user.rules, *granted.values())) if granted else user, request
+        if row.for_own_keys and (own := self._about_own_keys(caller, request)) is not None:
+            return user, own
+        is_public = caller.gateway is not None and public.applies(request)
+        _check_rank(NOBODY if user is UNSIGNED and not is_public else user, row.rank)
+        user, asked = user.in_request(caller.facts, self._services.wall_ms()), list(row.needs(request))
+        outcome = await decide(self._services, user, asked, caller.facts, caller.gateway is None, is_public)
+        if outcome.lacking is not None:
+            named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
+            raise _refusal(outcome.principal, outcome.lacking, named)
+        return outcome.principal, _without(request, outcome.unknown) if outcome.unknown else request
 
-    def _user(self, caller: Caller) -> User:
+    def _about_own_keys(self, caller: Caller, request: object) -> object | None:
+        """A gateway that is no admin must never get a lasting secret."""
+        if caller.key is None or caller.token or (caller.gateway and not self._user(caller.gateway).admin):
+            return None
+        return own_keys.admitted(self._services.machine.accounts, caller.key, request)
+
+    def _user(self, caller: Caller) -> Principal:
         """The user on whose behalf the caller acts.  Raises PermissionDenied."""
         if caller.token:
             user = self._temporary.owner(caller.token, GRACE_MS if caller.gateway else 0)
@@ -181,7 +201,7 @@ class Guard:
         elif caller.key is not None:
             user = self._keys.owner(caller.key)
         else:
-            user = GUEST if self._services.machine.accounts.protected else OPEN_GUEST
+            user = NOBODY if self._services.machine.accounts.protected else OPEN_GUEST
         if caller.gateway is not None:
             gateway = self._user(caller.gateway)
             _check_rank(gateway, table.rights_of(m.AsUser).rank)
@@ -190,12 +210,13 @@ class Guard:
         return user
 
     def _note(self, peer: PeerInfo, caller: Caller, row: Rights, request: object, outcome: object) -> None:
-        name, owner = peer.user or GUEST.name, self._keys.find(caller.key)
+        name, owner, facts = peer.user or GUEST.name, self._keys.find(caller.key), caller.gateway and caller.facts
         line: Line = {
             "user": (owner or GUEST).name if caller.gateway else name,
             "key": caller.key is not None and caller.key != ANONYMOUS and access_key_id(caller.key),
+            "access_key": facts and facts.access_key,
             "gateway": caller.gateway and name,
-            "address": peer.address,
+            "address": facts.address if facts else peer.address,
             "request": type(request).__name__,
         }
         if caller.token:
@@ -203,60 +224,64 @@ class Guard:
         if caller.key == ANONYMOUS:
             is_stranger = isinstance(outcome, Exception)
         else:
-            is_guest = owner is None and (caller.gateway is not None or not peer.user)
-            is_stranger = is_guest and self._services.machine.accounts.protected
-        if is_stranger:
-            self._audit.note(line | {"outcome": type(outcome).__name__}, is_stranger=True)
+            is_stranger = owner is None and (caller.key is not None or self._services.machine.accounts.protected)
+        if isinstance(request, LOOKUPS) and isinstance(outcome, PermissionDenied) and self._is_gateway(caller):
+            if peer.level < 7:  # a newer gateway reports it, with the client's address
+                typed = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
+                line = {"access_key": typed, "gateway": name, "request": "Login", "outcome": "PermissionDenied"}
+                self._audit.note_refusal(line, is_stranger=True)
+        elif is_stranger and isinstance(outcome, Exception):
+            told = describe(row, request, outcome)
+            self._audit.note_refusal(line | told | {"names": told["names"][:1], "file_ids": (), "arguments": ()}, True)
+        elif isinstance(outcome, PermissionDenied):
+            self._audit.note_refusal(line | describe(row, request, outcome), is_stranger=False)
         else:
             self._audit.note(line | describe(row, request, outcome))
 
+    def _is_gateway(self, caller: Caller) -> bool:
+        owner = self._keys.find(caller.key)
+        return owner is not None and (owner.admin or owner.gateway)
 
-def _check_rank(user: User, rank: Rank) -> None:
+
+def _check_rank(user: Principal, rank: Rank) -> None:
     if user.admin or rank is Rank.GUEST:
         return
-    if user is GUEST:
+    if user is NOBODY:
         raise PermissionDenied("permission denied: this cluster is protected, and you are not logged in", LOG_IN)
     if not (rank is Rank.USER or (rank is Rank.GATEWAY and user.gateway)):
         raise PermissionDenied(f"permission denied: {user.name} does not have {rank.name.lower()} rights", ASK_ADMIN)
 
 
-def _permits(user: User, request: object, need: Need) -> bool:
-    """Whether the policies or the rules of a user satisfy a need."""
-    return actions.permits(user, request, need) or _has(User(user.name, user.rules, gateway=user.gateway), need)
-
-
-def _has(user: User, need: Need) -> bool:
-    right, subject = need
-    if isinstance(subject, Below):
-        return user.may(right, subject.prefix) or any(each.startswith(subject.prefix) for each in user.prefixes(right))
-    return isinstance(subject, str) and user.may(right, subject)
-
-
-def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
-    """:param is_named: the request has the name, so the sentence may tell it."""
-    right, subject = need
-    if not right:
+def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
+    """:param named: the request has these names, so the sentence may tell them."""
+    actions, name = need[0], name_of(need[1])
+    if not actions:
         return PermissionDenied(f"permission denied: only an admin may do this, and {user.name} is none", ASK_ADMIN)
-    name = subject.prefix if isinstance(subject, Below) else subject
-    if user.allowed and user.may(right, str(name)):
-        sentence = f"permission denied: the policies of {user.name} do not allow this action"
-        return PermissionDenied(f"{sentence} on {name!r}" if is_named else sentence, ASK_ADMIN)
-    is_denied = any(str(name).startswith(each.prefix) for each in user.denied)
-    if right is Right.ALL and is_named and not is_denied and _has(user, (right, Below(f"{str(name).rstrip('/')}/"))):
+    is_named = name in named or name in map(top_folder, named)
+    if actions == STAT and is_named and _leads_to_rights(user, name.rstrip("/")):
         return FileNotFound(f"there is no file named {name!r}")  # tools ask so about each folder on their way
-    verb = "see" if right is Right.ALL else " or ".join(str(each.name).lower() for each in Right if each & right)
+    verb = _VERBS.get(actions) or ("list" if actions & LISTINGS else f"use {action_name(actions)} on")
     what = "this file" if not is_named else repr(name) if name else "files"
-    return PermissionDenied(f"permission denied: {user.name} may not {verb} {what}", ASK_ADMIN)
+    hint = "`dfs user why` names the statement that decides" if user.has_policies else ASK_ADMIN
+    error = Denial(f"permission denied: {user.name} may not {verb} {what}", hint)
+    error.actions, error.reason = actions, user.reason(*need)
+    return error
 
 
-def _visible(answer: object, user: User) -> object:
+def _leads_to_rights(user: Principal, name: str) -> bool:
+    """Whether the user has rights in the folder of this name, and not beside it."""
+    has_some = user.allows(ANY, Below(f"{name}/")) and not user.allows(ANY, Below(f"{name}\0"))
+    return has_some and not (user.allows(ANY, name) or user.denies(ANY, name))
+
+
+def _visible(answer: object, user: Principal) -> object:
     """
     A copy of the answer without the names that the user may not see.  Listings by name never read them
     (tables.visible.within).
     """
     match answer:
         case m.TrashPage(files=files):
-            return evolve(answer, files=tuple(file for file in files if user.may(Right.LIST, file.info.name)))
+            return evolve(answer, files=tuple(file for file in files if user.visible.has(file.info.name)))
         case m.ExtentPage(extents=extents):
             return evolve(answer, extents=tuple(map(_unnamed, extents)))
         case m.RangeOpened(extents=located):
@@ -279,6 +304,8 @@ def _without(request: Any, unknown: set[int]) -> Any:
         return evolve(request, request=_without(request.request, unknown))
     if isinstance(request, m.CommitShards):
         return evolve(request, chunk=_without(request.chunk, unknown))
+    if isinstance(request, m.GetSchemes):
+        return evolve(request, file_ids=tuple(FileId(0) if each in unknown else each for each in request.file_ids))
     if hasattr(request, "files"):
         return evolve(request, files=tuple(_without(file, unknown) for file in request.files))
     return evolve(request, file_id=0) if request.file_id in unknown else request

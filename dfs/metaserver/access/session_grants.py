@@ -11,11 +11,12 @@ from typing import Any
 
 from attrs import evolve
 
+from dfs.metaserver.access.decisions import resolve
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import visible
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages.rights import Chunks
+from dfs.protocol.messages.rights import GET, Chunks
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.credentials import bound, session_of
 from dfs.protocol.values import FileId
 
@@ -33,7 +34,7 @@ class SessionGrants:
     def __init__(self, services: Services, now_ms: Callable[[], int]) -> None:
         self._services, self._now_ms = services, now_ms
 
-    async def add(self, peer: PeerInfo, user: m.User, request: Any, answer: object) -> Any:
+    async def add(self, peer: PeerInfo, user: Principal, request: Any, answer: object) -> Any:
         """:param user: whose rights count; the peer may be a gateway."""
         if not peer.user or isinstance(answer, m.FileInfo):  # the commonest answer has no chunks
             return answer
@@ -45,13 +46,13 @@ class SessionGrants:
         answer = self._readable(session, request, answer)
         return _bind_writes(session, answer) if self._services.machine.accounts.protected else answer
 
-    async def _may_read(self, user: m.User, request: m.ListChunks) -> bool:
+    async def _may_read(self, user: Principal, request: m.ListChunks) -> bool:
         """The right to write suffices to list the chunks of an upload, but not to read them."""
         if user.admin:
             return True
-        need = m.Right.READ, Chunks(request.file_id, request.shown_by)
-        needs, _ = await self._services.database.look(visible.by_name, [need])
-        return any(isinstance(name, str) and user.may(m.Right.READ, name) for _, name in needs)
+        need = GET, Chunks(request.file_id, request.shown_by)
+        needs, _ = await self._services.database.look(resolve, user, [need], False)
+        return bool(needs) and user.allows(GET, needs[0][1])
 
     def _readable(self, session: bytes, request: Any, answer: object) -> object:
         def granted(chunks: tuple[Any, ...], file_id: FileId) -> tuple[Any, ...]:

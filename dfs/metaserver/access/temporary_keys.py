@@ -9,10 +9,21 @@ from attrs import evolve
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
-from dfs.metaserver.tables.policy_rights import narrowed, with_policies, without_admin, without_managing
-from dfs.protocol.errors import PermissionDenied
-from dfs.protocol.messages import MoveMirror, Person, Provider, RenameFolder, RestoreSettings, SetExpiry, User
+from dfs.metaserver.tables.principals import with_policies, without_admin, without_managing
+from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.messages import (
+    MoveMirror,
+    NamedPolicy,
+    Person,
+    Provider,
+    RenameFolder,
+    RestoreSettings,
+    SetExpiry,
+    User,
+)
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
@@ -37,7 +48,7 @@ class TemporaryKeys:
         parent = self._parents.login(key.parent)
         return evolve(parent, user=key.user, secret=session_tokens.secret_of(token, parent.secret), token=token)
 
-    def owner(self, token: bytes, grace_ms: int = 0) -> User:
+    def owner(self, token: bytes, grace_ms: int = 0) -> Principal:
         """The user of a temporary key, limited to the key's rights."""
         key = session_tokens.read(token)
         if self._services.wall_ms() >= key.expires_ms + grace_ms:
@@ -49,7 +60,7 @@ class TemporaryKeys:
             self._remembered.cache_clear()
         return self._remembered(token)
 
-    def _rights(self, token: bytes) -> User:
+    def _rights(self, token: bytes) -> Principal:
         """
         The user and rights that a token stands for.  Anyone with a user's secret can sign any token, so claims about a
         person are trusted only in a provider's token.
@@ -63,9 +74,9 @@ class TemporaryKeys:
         elif provider or key.person or key.user != user.name or key.reach is not Reach.FILES:
             raise _ended(key, "was not issued by this cluster")
         if key.policy is not None:
-            user = narrowed(user, key.policy.for_user(key.person.unique_name if key.person else user.name))
+            _check_policy(key.policy)
         if key.reach is Reach.FILES:
-            return without_managing(user)
+            return without_managing(user, key.policy)
         return user if key.reach is Reach.ADMIN else without_admin(user)
 
 
@@ -85,13 +96,31 @@ def check_reach(token: bytes, request: object) -> None:
         raise PermissionDenied(f"permission denied: a temporary key cannot {what}", "use a lasting key")
 
 
-def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> User:
-    """The rights that a provider's rules give a person.  Raises PermissionDenied."""
+def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> Principal:
+    """The rights that a provider's rules give a person.  Raises PermissionDenied.
+
+    Nobody knows whether the person meets a rule that is newer than the sign-in, so its denials count."""
     names = sorted({rule.policy for rule in provider.rules if rule.condition in person.conditions})
     if not names:
         hint = "ask an admin; `dfs sso list` shows the rules"
         raise PermissionDenied(f"permission denied: no rule gives {person.name} access", hint)
-    return with_policies(User(person.name), [accounts.policies[name].for_user(person.unique_name) for name in names])
+    newer = {rule.policy for rule in provider.rules if rule.revision > person.revision}.difference(names)
+    policies = [accounts.policies[name] for name in names]
+    policies += [_denials(accounts.policies[name]) for name in sorted(newer)]
+    return with_policies(User(person.name), policies, person.unique_name)
+
+
+def _check_policy(policy: NamedPolicy) -> None:
+    """Whoever has a user's secret can sign a token with any statements."""
+    try:
+        check_limits(policy.statements)
+    except BadRequest as error:
+        raise PermissionDenied(f"permission denied: {error.message}") from None
+
+
+def _denials(policy: NamedPolicy) -> NamedPolicy:
+    statements = tuple(each for each in policy.statements if each.denies)
+    return evolve(policy, allowed=(), admin=False, statements=statements)
 
 
 def _ended(key: TemporaryKey, how: str) -> PermissionDenied:

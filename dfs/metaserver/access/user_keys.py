@@ -14,7 +14,10 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import NotReady, PermissionDenied
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
+
+ROOT = Principal(ADMIN)
 
 
 class UserKeys:
@@ -30,20 +33,18 @@ class UserKeys:
         found = self._services.machine.accounts.by_key.get(number)
         return None if found is None else found[0]
 
-    def owner(self, number: int) -> User:
+    def owner(self, number: int) -> Principal:
         """The user of a key, limited to the key's rights.  Raises PermissionDenied."""
-        user = self.find(number) if number < FIRST_USER_KEY else self._services.machine.accounts.holder(number)
-        if user is None:
-            if (known := self.find(number)) is not None:
-                hint = f"an admin can enable it with `dfs user enable {known.name}`"
-                raise PermissionDenied(
-                    f"permission denied: the key {access_key_id(number)} or its user is disabled", hint
-                )
+        accounts = self._services.machine.accounts
+        if number < FIRST_USER_KEY and number in self._ring.secrets:
+            return ROOT
+        found = accounts.by_key.get(number)
+        if found is None or ((end_ms := found[1].info.expires_ms) and end_ms <= self._services.wall_ms()):
             raise PermissionDenied(
                 f"permission denied: the key {access_key_id(number)} was revoked, has expired or is not known",
                 "get a new one from an admin (`dfs user key NAME`), or run `dfs login --key-file FILE`",
             )
-        return user
+        return accounts.holder(number)
 
     def login(self, number: int) -> Login:
         """The login for a key number, with its secret.  Raises PermissionDenied."""

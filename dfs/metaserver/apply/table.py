@@ -30,6 +30,7 @@ from dfs.metaserver.apply.cluster import (
     clock,
     events,
     founding,
+    groups,
     lineage,
     named_policies,
     nodes,
@@ -191,6 +192,8 @@ COMMANDS: dict[int, Row] = {
     183: Row(m.SetNamedPolicy, 6, named_policies.set_policy, CHANGE),
     184: Row(c.SetProvider, 6, providers.set_provider, CHANGE),
     185: Row(m.RemoveProvider, 6, providers.remove_provider, CHANGE),
+    186: Row(m.ChangeGroup, 7, groups.change, CHANGE),
+    187: Row(m.RemoveGroup, 7, groups.remove, CHANGE),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target, CHANGE),
     201: Row(m.RecordSpace, 5, space.record_space),
     202: Row(m.SetEventRules, 7, subscriptions.set_rules, CHANGE),
@@ -226,8 +229,11 @@ RULES = {row.command: row.rule for row in COMMANDS.values()}
 NEVER_REFUSED = (c.SetClock, c.RegisterNode, c.NodeReturned, c.LabelDisks, c.PinMember, c.BeginRun, m.ReportWitness)
 """What a start may need before files can be read, and what moves a member to a disk with room."""
 
-SLIGHT = frozenset(_CODE_OF[command] for command in (*NEVER_REFUSED, c.AdvanceTime, c.NodeDied))
-"""The codes of these, and of the small commands that a new leader proposes before it knows that the disks are full."""
+_TAKING_AWAY = (m.RevokeKeys, m.ChangeTerms, m.ChangeKey, m.ChangeGroup)
+
+SLIGHT = frozenset(_CODE_OF[command] for command in (*NEVER_REFUSED, *_TAKING_AWAY, c.AdvanceTime, c.NodeDied))
+"""The codes of these, of what ends a key, and of the small commands that a new leader proposes before it knows that the
+disks are full."""
 
 
 class NotUnderstood(Exception):
@@ -239,6 +245,16 @@ def is_change(command: c.Command) -> bool:
     if isinstance(command, m.SetPolicy):  # `dfs serve` chooses the automatic one
         return command.policy is None or not command.policy.automatic
     return type(command) in _CHANGES and not (isinstance(command, c.CommitFile) and command.is_backup)
+
+
+def is_never_refused(command: c.Command) -> bool:
+    """Whether it is proposed on full disks too.  A key that has leaked must end there as well."""
+    match command:
+        case m.ChangeTerms(terms=m.UserTerms(disabled=True)) | m.ChangeGroup(disabled=True) | m.RevokeKeys():
+            return True
+        case m.ChangeKey(settings=settings, former=former):
+            return settings.terms.disabled and not former.terms.disabled
+    return isinstance(command, NEVER_REFUSED)
 
 
 def level_needed(command: c.Command, known: int) -> int:

@@ -19,7 +19,7 @@ from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, LONGEST_BACKLOG, MI
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
-from dfs.metaserver.apply.table import NEVER_REFUSED
+from dfs.metaserver.apply.table import is_never_refused
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
@@ -229,7 +229,7 @@ class ClusterDiskSpace:
             self._refuse_changes()
         elif self.short and not self.is_read_only:
             self._ask_all()  # a second of changes could use up what the others keep for elections
-        if self.is_read_only and not isinstance(command, NEVER_REFUSED):
+        if self.is_read_only and not is_never_refused(command):
             raise Unavailable(READ_ONLY, hint="remove the files of other programs from these disks")
 
     def allow_changes(self) -> None:

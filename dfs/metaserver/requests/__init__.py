@@ -27,6 +27,7 @@
     machines.py         invitations, and the certificate authority
     sign_on.py          temporary keys, and OpenID Connect providers
     users.py            operators: users, their keys, protection; signing keys for gateways
+    rights.py           why a request is refused; the audit log
     at_rest.py          operators: only encrypted disks are admitted
     keys.py             tickets for chunk servers; how a new cluster key spreads
     chunk_servers.py    chunk servers register and send heartbeats

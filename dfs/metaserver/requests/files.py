@@ -21,6 +21,7 @@ from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DeleteMarker, FileNotFound, Unavailable
 from dfs.protocol.messages import ChunkPage, FileInfo, FilePage, FilesOpened, OpenedFile, Replica, SurveyPage
+from dfs.protocol.rights.judge import Principal
 
 Found = TypeVar("Found")
 
@@ -43,7 +44,7 @@ class FileRequests:
         self._leading()
         return self._database.read(history.get_file, request, by_key=True)
 
-    def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
+    def list_files(self, request: m.ListFiles, user: Principal) -> Awaitable[FilePage]:
         self._leading()
         return self._database.read(within, user, history.list_files, request, self._services.page_time)
 
@@ -51,7 +52,7 @@ class FileRequests:
         self._leading()
         return self._database.read(queries.list_extents, request.file_id, request.offset, request.limit)
 
-    def list_trash(self, request: m.ListTrash, user: m.User) -> Awaitable[m.TrashPage]:
+    def list_trash(self, request: m.ListTrash, user: Principal) -> Awaitable[m.TrashPage]:
         self._leading()
         return self._database.read(trash.list_trash, request, user)
 
@@ -79,7 +80,7 @@ class FileRequests:
     async def get_file_at(self, request: m.GetFileAt) -> m.FileAt:
         return m.FileAt(*await self._read_at(request.at_least, history.get_file, request.request))
 
-    async def list_files_at(self, request: m.ListFilesAt, user: m.User) -> m.FilePageAt:
+    async def list_files_at(self, request: m.ListFilesAt, user: Principal) -> m.FilePageAt:
         arguments = user, history.list_files, request.request, self._services.page_time
         return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 

@@ -16,6 +16,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.folders import FILTER_LEVEL, PastUsage
+from dfs.protocol.rights.judge import Principal
 
 
 class FolderRequests:
@@ -28,7 +29,7 @@ class FolderRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
 
-    async def get(self, request: m.GetFolder, user: m.User) -> m.FolderInfo:
+    async def get(self, request: m.GetFolder, user: Principal) -> m.FolderInfo:
         """
         Describe a top folder.  The size of its history, like its usage, is shown only to users who may list all of it.
         """
@@ -50,7 +51,7 @@ class FolderRequests:
             leader.conversions.policy_changed()
             leader.wake("expired files")
 
-    async def rename(self, request: m.RenameFolder, user: m.User) -> m.FolderRename:
+    async def rename(self, request: m.RenameFolder, user: Principal) -> m.FolderRename:
         """An expiry rule deletes files, so only a user with all rights on the target may bring settings there."""
         leader = self._leading()
         rights = (m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE)
@@ -64,7 +65,7 @@ class FolderRequests:
         self._leading()
         return await self._database.read(folders.rename_progress, request.folder, request.number)
 
-    async def usage(self, request: m.ListUsage, user: m.User) -> m.UsagePage:
+    async def usage(self, request: m.ListUsage, user: Principal) -> m.UsagePage:
         await self._leading().run("usage")
         return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 

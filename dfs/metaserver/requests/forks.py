@@ -10,6 +10,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
+from dfs.protocol.rights.judge import Principal
 from dfs.raft.interfaces import RaftStatus
 
 RIVALS_LAST = 20.0  # seconds; a machine that follows other members asks more often
@@ -31,7 +32,7 @@ class ForkRequests:
         self._services, self._leading, self._leader, self._raft = services, leading, leader, raft
         self._rivals: tuple[float, tuple[str, ...]] = 0.0, ()
 
-    async def lineage(self, request: m.GetLineage, user: m.User) -> m.LineageReport:
+    async def lineage(self, request: m.GetLineage, user: Principal) -> m.LineageReport:
         services, leader = self._services, self._leading() if request.of_leader else self._leader()
         now, machine, members = services.seconds(), services.machine, services.members
         led_ms = int(1000 * (now - leader.began)) if leader is not None and leader.loaded else None

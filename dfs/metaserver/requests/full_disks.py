@@ -24,6 +24,7 @@ from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.redundancy import Scheme
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
 
@@ -124,7 +125,7 @@ class SpaceRequests:
         self._leading = leading
         self._count = SpaceCount()
 
-    async def space(self, request: m.GetSpace, user: m.User) -> m.SpaceUse:
+    async def space(self, request: m.GetSpace, user: Principal) -> m.SpaceUse:
         leader = self._leading()
         use, now, ended = await self._count.of(leader), leader.services.seconds(), leader.returning.trash_ended
         is_for_admins = use.remedy in (Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
@@ -133,7 +134,7 @@ class SpaceRequests:
         ended_ms = None if ended is None else int(1000 * (now - ended))
         return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
 
-    async def with_advice(self, error: NoSpace, user: m.User) -> NoSpace:
+    async def with_advice(self, error: NoSpace, user: Principal) -> NoSpace:
         """The error, with what holds the space and the step that frees the most.  Nothing is to be erased for a file
         that would be refused afterwards too."""
         kind = FileTooLarge if isinstance(error, _Shortfall) else type(error)
@@ -146,7 +147,7 @@ class SpaceRequests:
             use = evolve(use, remedy=Remedy.ASK_ADMIN)
         return kind(f"{error.message} ({use.holders})", use.advice)
 
-    async def batch_with_advice(self, granted: m.UploadsGranted, user: m.User, level: int) -> m.UploadsGranted:
+    async def batch_with_advice(self, granted: m.UploadsGranted, user: Principal, level: int) -> m.UploadsGranted:
         """Add advice to a batch's ClusterFull refusals, with the error code that a peer of this feature level knows."""
         full = {each.refusal for each in granted.outcomes if each.refusal and each.refusal.code == ClusterFull.code}
         if not full:

@@ -3,7 +3,7 @@
 A handler is a public method that returns an awaitable and takes one request, annotated with its class or a union of
 classes.  If it matters who asks, the method has one of these forms::
 
-    async def list_files(self, request: m.ListFiles, user: m.User) -> m.FilePage
+    async def list_files(self, request: m.ListFiles, user: Principal) -> m.FilePage
     async def register(self, peer: PeerInfo, request: m.Register) -> m.Registered
 """
 
@@ -15,10 +15,10 @@ from functools import cache
 from typing import Any, get_args, get_origin, get_type_hints
 
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages import User
 from dfs.protocol.messages.table import REQUESTS
+from dfs.protocol.rights.judge import Principal
 
-Handler = Callable[[PeerInfo, Any, User], Awaitable[object]]
+Handler = Callable[[PeerInfo, Any, Principal], Awaitable[object]]
 
 _CLASSES = frozenset(entry.cls for entry in REQUESTS.values())
 

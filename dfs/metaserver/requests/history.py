@@ -12,6 +12,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import history
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.rights.judge import Principal
 
 AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
 
@@ -41,14 +42,14 @@ class HistoryRequests:
         self._leading()
         return await self._database.read(history.list_snapshots, request.folder)
 
-    async def versions(self, request: m.ListVersions, user: m.User) -> m.VersionPage:
+    async def versions(self, request: m.ListVersions, user: Principal) -> m.VersionPage:
         self._leading()
         return await self._database.read(within, user, history.list_versions, request, self._services.page_time)
 
-    async def changes(self, request: m.ListChanges, user: m.User) -> m.ChangePage:
+    async def changes(self, request: m.ListChanges, user: Principal) -> m.ChangePage:
         self._leading()
         page = await self._database.read(history.list_changes, request)
-        changes = [each for each in page.changes if user.may(m.Right.LIST, each.name)]
+        changes = [each for each in page.changes if user.visible.has(each.name)]
         if request.properties and not (user.admin or user.gateway):
             changes = [each if user.may(m.Right.READ, each.name) else evolve(each, properties=None) for each in changes]
         return evolve(page, changes=tuple(changes))

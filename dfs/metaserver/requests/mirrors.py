@@ -11,6 +11,7 @@ from dfs.metaserver.tables.mirrors import list_mirrors
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.lineage import LINEAGE_LEVEL
+from dfs.protocol.rights.judge import Principal
 
 
 class MirrorRequests:
@@ -23,7 +24,7 @@ class MirrorRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
 
-    async def mirrors(self, request: m.ListMirrors, user: m.User) -> m.MirrorList:
+    async def mirrors(self, request: m.ListMirrors, user: Principal) -> m.MirrorList:
         time_ms = self._leading().now_ms()
         found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
         return m.MirrorList(tuple(each for each in found if user.may(m.Right.LIST, each.mirror.folder)))
@@ -42,7 +43,7 @@ class MirrorRequests:
     async def change(self, request: m.RemoveMirror | m.ConfirmDeletes) -> m.Mirror:
         return await self._propose(request)
 
-    async def move(self, request: m.MoveMirror, user: m.User) -> m.Mirror:
+    async def move(self, request: m.MoveMirror, user: Principal) -> m.Mirror:
         mirror = await self._database.read(schema.MIRRORS.get, request.name)
         if mirror is not None and not user.admin and user.name != mirror.user:
             who = f"{mirror.user} and admins" if mirror.user else "admins"

@@ -14,6 +14,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.rights.judge import Principal
 
 Answer = TypeVar("Answer")
 
@@ -46,7 +47,7 @@ class MultipartRequests:
         self._leading()
         return await self._database.read(multipart.list_parts, request)
 
-    async def list_uploads(self, request: m.ListMultiparts, user: m.User) -> m.MultipartPage:
+    async def list_uploads(self, request: m.ListMultiparts, user: Principal) -> m.MultipartPage:
         self._leading()
         return await self._database.read(within, user, multipart.list_uploads, request)
 

@@ -16,6 +16,7 @@ from zope.interface import implementer
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.guard import Guard
 from dfs.metaserver.access.session_grants import SessionGrants
+from dfs.metaserver.access.user_keys import ROOT
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.refusals import Refusals
@@ -45,6 +46,7 @@ from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.policies import PolicyRequests, for_older_client
 from dfs.metaserver.requests.reserved import ReservedRequests
+from dfs.metaserver.requests.rights import RightsRequests
 from dfs.metaserver.requests.safety import SafetyRequests
 from dfs.metaserver.requests.sign_on import SignOnRequests
 from dfs.metaserver.requests.status import StatusRequests
@@ -65,7 +67,7 @@ from dfs.protocol.interfaces import (
 )
 from dfs.protocol.limits import FAST_SHARDS_LEVEL, NEIGHBOUR_LEVEL
 from dfs.protocol.messages import CommitOutcomes, Done
-from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError
@@ -120,6 +122,7 @@ class MetaService:
             NodeRequests(services, self.leading),
             NotifyRequests(services, self.leading),
             PolicyRequests(services, self.leading),
+            RightsRequests(services, audit),
             SafetyRequests(services, self.leading),
             SignOnRequests(services, self.leading),
             UploadRequests(services, self.leading),
@@ -192,10 +195,10 @@ class MetaService:
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
         peer = connection.peer
         if peer.trusted:
-            return Deferred.fromCoroutine(self._answer(connection, request, ADMIN))
+            return Deferred.fromCoroutine(self._answer(connection, request, ROOT))
         return Deferred.fromCoroutine(self.guard.serve(peer, request, partial(self._answer, connection)))
 
-    async def _answer(self, connection: IConnection, request: object, user: m.User) -> object:
+    async def _answer(self, connection: IConnection, request: object, user: Principal) -> object:
         peer = connection.peer
         try:
             answer = await self._dispatch(peer, request, user)
@@ -211,7 +214,7 @@ class MetaService:
         except RaftError as error:
             raise translate(error, self.services.members) from error
 
-    def _dispatch(self, peer: PeerInfo, request: object, user: m.User) -> Awaitable[object]:
+    def _dispatch(self, peer: PeerInfo, request: object, user: Principal) -> Awaitable[object]:
         handler = self._handlers.get(type(request))
         if handler is None:
             raise UnknownRequest(f"a metadata server does not serve {type(request).__name__}")

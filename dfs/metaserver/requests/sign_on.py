@@ -15,6 +15,7 @@ from dfs.metaserver.tables.accounts import Accounts
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages.sign_on import DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS
+from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
 
@@ -41,17 +42,27 @@ class SignOnRequests:
             is_same = (former.issuer, former.client_id) == (provider.issuer, provider.client_id)
             is_same &= former.name_claim == provider.name_claim  # or a former name may now be another person's
             kept = key.info.number if is_same and self._keys.unseal_chosen(key) == secret else 0
+        provider = self._with_revisions(provider, known[0] if known and kept else None)
         new = self._keys.new(0, m.ChosenKey("", secret), m.KeySettings())
         command = commands.SetProvider(request.operation, provider, new, kept)
         return await self._services.database.propose(command, m.Done)
 
+    def _with_revisions(self, provider: m.Provider, former: m.Provider | None) -> m.Provider:
+        """Number the rules that those who are signed in by the ``former`` rules were not tried against."""
+        known = {rule.condition: rule.revision for rule in former.rules} if former else {}
+        is_counted = former is not None and self._leading().feature_level.has(7)
+        revision = max(self._services.wall_ms(), max(known.values(), default=0) + 1) if is_counted else 0
+        rules = tuple(evolve(rule, revision=known.get(rule.condition, revision)) for rule in provider.rules)
+        return evolve(provider, rules=rules)
+
     async def remove_provider(self, request: m.RemoveProvider) -> m.Done:
         return await self._services.database.propose(request, m.Done)
 
-    async def temporary_key(self, request: m.GetTemporaryKey, user: m.User) -> m.IssuedKey:
+    async def temporary_key(self, request: m.GetTemporaryKey, user: Principal) -> m.IssuedKey:
         """Issue a temporary key, which expires no later than the caller's key."""
         self._leading()
         accounts = await self._accounts()
+        await self._check_level(request.wish)
         key = self._new(request.key, user.name, request.wish, MAX_LIFETIME_MS)
         if request.token:
             asking = session_tokens.read(request.token)
@@ -62,7 +73,7 @@ class SignOnRequests:
             end_ms = accounts.by_key[request.key][1].info.expires_ms if request.key in accounts.by_key else 0
         return self._issue(evolve(key, expires_ms=min(key.expires_ms, end_ms or key.expires_ms)))
 
-    async def admit_person(self, request: m.AdmitPerson, user: m.User) -> m.IssuedKey:
+    async def admit_person(self, request: m.AdmitPerson, user: Principal) -> m.IssuedKey:
         person = request.person
         provider, parent = (await self._accounts()).providers().get(request.provider, (None, None))
         if not (provider and parent and (provider.issuer, provider.client_id) == (request.issuer, request.client_id)):
@@ -71,8 +82,14 @@ class SignOnRequests:
             raise BadRequest("the name of a person must begin with that of the provider")
         wish = request.wish or m.KeyWish(provider.lifetime_ms)
         reach = Reach.FILES if request.wish else Reach.ADMIN if user.admin else Reach.SIGN_IN
+        await self._check_level(wish)
         key = self._new(parent.info.number, person.name, wish, provider.lifetime_ms)
         return self._issue(evolve(key, reach=reach, person=person))
+
+    async def _check_level(self, wish: m.KeyWish) -> None:
+        """An older member could not read a token with statements."""
+        if wish.policy and wish.policy.statements:
+            await self._leading().feature_level.require(7)
 
     def _new(self, parent: int, user: str, wish: m.KeyWish, longest_ms: int) -> TemporaryKey:
         if wish.lifetime_ms > longest_ms:
@@ -80,6 +97,9 @@ class SignOnRequests:
         expires_ms = self._services.wall_ms() + (wish.lifetime_ms or min(DEFAULT_LIFETIME_MS, longest_ms))
         number = int.from_bytes(self._services.runtime.entropy(8))
         policy = wish.policy and evolve(wish.policy, name="", text="", origin="")
+        if policy and policy.statements:
+            statements = tuple(evolve(each, label="") for each in policy.statements)
+            policy = m.NamedPolicy("", statements=statements)  # a token must be short
         return TemporaryKey(number, parent, user, expires_ms, Reach.FILES, wish.label, policy)
 
     def _issue(self, key: TemporaryKey) -> m.IssuedKey:

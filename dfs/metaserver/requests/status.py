@@ -39,8 +39,8 @@ from dfs.protocol.messages import (
     ReportStop,
     Right,
     Status,
-    User,
 )
+from dfs.protocol.rights.judge import Principal
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
 from dfs.runtime.ticker import Ticker
@@ -201,7 +201,7 @@ class StatusRequests:
         labels = tuple(queries.labels(store).values())
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, labels)
 
-    async def status(self, _: GetStatus, user: User) -> Status:
+    async def status(self, _: GetStatus, user: Principal) -> Status:
         """A gateway gets all alarms, because it sends the notifications."""
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
             await self._moment()

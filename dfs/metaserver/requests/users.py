@@ -7,6 +7,8 @@ from base64 import b64encode
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
+from attrs import evolve
+
 from dfs.metaserver.access import public
 from dfs.metaserver.access.body_keys import BodyKeys
 from dfs.metaserver.access.guests import GuestList
@@ -23,11 +25,20 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.permits import POLICY_PAGE
-from dfs.protocol.messages.users import FORMER_MAX_KEYS, MAX_ACCOUNTS
+from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security.logins import access_key_id, check_chosen, signing_key
 
 SIGNING_DAYS = range(-7, 2)
 """From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
+
+
+def _check_statements(request: object) -> None:
+    """This is no rule of the state machine, since Python's versions may read an address or a time differently."""
+    settings = getattr(request, "settings", None)
+    if policy := settings.own_policy if settings else getattr(request, "policy", None):
+        check_limits(policy.statements)
 
 
 class UserRequests:
@@ -43,27 +54,39 @@ class UserRequests:
         self._temporary = TemporaryKeys(services)
         self._body_keys = BodyKeys(services.runtime.threads)
 
-    async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
+    async def access(self, request: m.GetAccess, user: Principal) -> m.Access:
         accounts = self._services.machine.accounts
-        return m.Access(user, accounts.protected, accounts.at_rest)
+        shown = user.user
+        if user.has_policies and not (shown.allowed or shown.denied or shown.may(m.Right.READ, "")):
+            shown = evolve(shown, allowed=(m.Permit("", 0),))  # or an older gateway would not check the actions
+        return m.Access(shown, accounts.protected, accounts.at_rest, () if user.admin else user.describe())
 
     async def list_users(self, peer: PeerInfo, request: m.ListUsers) -> m.AccountPage:
         """A page ends early where it has many keys, so that it fits a message."""
-        by_name, count = (await self._accounts()).by_name, 0
+        accounts, count = await self._accounts(), 0
+        by_name = {request.only: accounts.by_name[request.only]} if request.only in accounts.by_name else {}
+        by_name = by_name if request.only else dict(accounts.by_name)
         page: list[m.Account] = []
         names = sorted(name for name in by_name if name > request.after and not by_name[name].provider)
         for each in [by_name[name] for name in names[:MAX_ACCOUNTS]]:
             if len(each.keys) > FORMER_MAX_KEYS and peer.level < 6:
                 raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
-            if (count := count + len(each.keys)) > MAX_ACCOUNTS * FORMER_MAX_KEYS:
+            groups = tuple(group.name for group in accounts.groups_of(each.user.name))
+            if (count := count + len(each.keys) + len(groups) // 4) > MAX_ACCOUNTS * FORMER_MAX_KEYS:
                 break
-            page.append(m.Account(each.user, tuple(key.info for key in each.keys), each.terms))
+            page.append(m.Account(each.user, tuple(key.info for key in each.keys), each.terms, groups))
         return m.AccountPage(tuple(page))
 
     async def list_policies(self, request: m.ListNamedPolicies) -> m.NamedPolicyPage:
-        policies = (await self._accounts()).policies
-        names = sorted(name for name in policies if name > request.after)[:POLICY_PAGE]
-        return m.NamedPolicyPage(tuple(policies[name] for name in names))
+        accounts, user = await self._accounts(), request.of_user
+        known = {*accounts.policies_of(user), *accounts.by_name[user].policies} if user in accounts.by_name else ()
+        names = sorted(name for name in (known if user else accounts.policies) if name > request.after)[:POLICY_PAGE]
+        page = [accounts.policies[name] for name in names]
+        return m.NamedPolicyPage(tuple(page[: POLICY_PAGE // 2] if any(each.statements for each in page) else page))
+
+    async def list_groups(self, request: m.ListGroups) -> m.GroupPage:
+        groups = (await self._accounts()).groups
+        return m.GroupPage(tuple(groups[name] for name in sorted(groups) if name > request.after)[:GROUP_PAGE])
 
     async def list_import_notes(self, request: m.ListImportNotes) -> m.ImportNotePage:
         self._leading()
@@ -77,10 +100,15 @@ class UserRequests:
         self._leading()
         if request.chosen is not None:
             check_chosen(request.chosen)
+        _check_statements(request)
         key = self._keys.new(request.lifetime_ms, request.chosen, request.settings)
         command = commands.filled(commands.AddKey, request, key=key, own_policy=request.settings.own_policy)
         key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))
+
+    async def change_group(self, request: m.ChangeGroup | m.RemoveGroup) -> m.Done:
+        self._leading()
+        return await self._database.propose(request, m.Done)
 
     async def change(
         self,
@@ -88,9 +116,10 @@ class UserRequests:
     ) -> m.Done:
         """The request is the command."""
         self._leading()
+        _check_statements(request)
         return await self._database.propose(request, m.Done)
 
-    async def list_public(self, request: m.ListPublic, user: m.User) -> m.PublicPage:
+    async def list_public(self, request: m.ListPublic, user: Principal) -> m.PublicPage:
         self._leading()
         return await self._database.read(within, user, public.page, request.start)
 
@@ -99,7 +128,7 @@ class UserRequests:
         theirs = [guest for answer in others.values() for guest in answer.guests]
         return m.Guests(self._guests.merged(theirs, self._services.seconds()))
 
-    async def signing_key(self, request: m.GetSigningKey | m.GetChosenSigningKey, user: m.User) -> m.SigningKey:
+    async def signing_key(self, request: m.GetSigningKey | m.GetChosenSigningKey, user: Principal) -> m.SigningKey:
         """The key that signs for one day, which tells nothing of the secret."""
         await self._accounts()
         is_given = isinstance(request, m.GetSigningKey)
@@ -130,7 +159,7 @@ class UserRequests:
         expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
         return m.SignatureChecked(number, hmac.compare_digest(expected, request.signature.encode()))
 
-    async def body_key(self, request: m.GetBodyKey, user: m.User) -> m.SigningKey:
+    async def body_key(self, request: m.GetBodyKey, user: Principal) -> m.SigningKey:
         await self._accounts()
         number, secret = self._keys.s3_secret(request.access_key)
         if self._keys.owner(number).name != user.name:

@@ -12,7 +12,7 @@
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes
     accounts      users and their keys in memory
-    policy_rights what named policies give a user, and leave to a key
+    principals    what named policies give a user, and leave to a key
     visible       reading for the check of rights: names of file ids, listings within prefixes
     history       reading the past: moments, versions, snapshots, the feed
     trash         listing the trash, in three orders

@@ -7,14 +7,17 @@ from collections.abc import Mapping
 from attrs import field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables.policy_rights import narrowed, with_policies
+from dfs.metaserver.tables.principals import narrowed, with_policies
 from dfs.metaserver.tables.records import AccessRecord, AccountRecord, KeyRecord
-from dfs.metaserver.tables.schema import ACCESS, NAMED_POLICIES, USERS
+from dfs.metaserver.tables.schema import ACCESS, GROUPS, NAMED_POLICIES, USERS
+from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
 from dfs.protocol.messages.sign_on import Provider
-from dfs.protocol.messages.users import ADMIN, MAX_USERS, User
+from dfs.protocol.messages.users import ADMIN, MAX_GROUPS, MAX_USERS, Group, User
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.security.logins import access_key_id
 
-ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter)
+ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.letter)
 
 
 @frozen(eq=False)
@@ -28,23 +31,46 @@ class Accounts:
     by_chosen: Mapping[str, KeyRecord]
     at_rest: bool = False
     policies: Mapping[str, NamedPolicy] = BUILT_IN
-    _holders: dict[int, User] = field(factory=dict, init=False)
+    groups: Mapping[str, Group] = field(factory=dict)
+    _users: dict[str, Principal] = field(factory=dict, init=False)
+    _holders: dict[int, Principal] = field(factory=dict, init=False)
 
-    def user(self, name: str) -> User:
-        """A user, with the rights of the attached policies."""
-        account = self.by_name[name]
-        return with_policies(account.user, [self.policies[each] for each in account.terms.policies])
+    def groups_of(self, name: str) -> list[Group]:
+        return [group for group in self.groups.values() if name in group.members]
 
-    def holder(self, number: int) -> User | None:
-        """The user with the rights that this key has; None if it is unknown or disabled."""
+    def policies_of(self, name: str) -> list[str]:
+        """Those that a user has, with those of the groups."""
+        of_groups = (each for group in self.groups_of(name) for each in group.policies)
+        return sorted({*self.by_name[name].terms.policies, *of_groups})
+
+    def user(self, name: str) -> Principal:
+        """A user, with the rights of all policies."""
+        if name not in self._users:
+            policies = [self.policies[each] for each in self.policies_of(name)]
+            self._users[name] = with_policies(self.by_name[name].user, policies)
+        return self._users[name]
+
+    def enabled_user(self, name: str) -> Principal:
+        """Raises PermissionDenied.  A disabled group shuts its members out, so that disabling lifts no denial."""
+        if self.by_name[name].terms.disabled:
+            hint = f"an admin can enable it with `dfs user enable {name}`"
+            raise PermissionDenied(f"permission denied: the user {name} is disabled", hint)
+        for group in (each for each in self.groups_of(name) if each.disabled):
+            hint = f"an admin can enable it with `dfs user group {group.name} --enable`"
+            raise PermissionDenied(f"permission denied: {name} is in the group {group.name}, which is disabled", hint)
+        return self.user(name)
+
+    def holder(self, number: int) -> Principal:
+        """The user of a known key, with the rights that the key has.  Raises PermissionDenied."""
         if number not in self._holders:
-            if number not in self.by_key:
-                return None
             owner, key = self.by_key[number]
-            if key.info.terms.disabled or self.by_name[owner.name].terms.disabled:
-                return None
-            user, policy = self.user(owner.name), key.info.terms.policy
-            self._holders[number] = narrowed(user, self.policies[policy]) if policy else user
+            user, terms = self.enabled_user(owner.name), key.info.terms
+            shown = key.info.access_key or access_key_id(number)
+            if terms.disabled:
+                hint = f"an admin can enable it with `dfs user enable {owner.name} --key {shown}`"
+                raise PermissionDenied(f"permission denied: the key {shown} is disabled", hint)
+            label = f"the policy of the key {shown}"
+            self._holders[number] = narrowed(user, self.policies[terms.policy], label) if terms.policy else user
         return self._holders[number]
 
     def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:
@@ -68,4 +94,5 @@ def read_accounts(store: IKeyValueStore) -> Accounts:
         {key.info.access_key: key for record in records for key in record.keys if key.info.access_key},
         access.at_rest,
         BUILT_IN | {policy.name: policy for _, policy in NAMED_POLICIES.page(store, MAX_NAMED_POLICIES)},
+        {group.name: group for _, group in GROUPS.page(store, MAX_GROUPS)},
     )

@@ -17,7 +17,7 @@ HOURLY_LENGTH = 100 << 20
 """Tables that are n times as long are backed up every n hours, and at least daily."""
 URGENCY = 60
 
-_OF_RIGHTS = (schema.USERS.letter, schema.NAMED_POLICIES.letter)
+_OF_RIGHTS = (schema.USERS.letter, schema.NAMED_POLICIES.letter, schema.GROUPS.letter)
 _SEEN_BY_USERS = frozenset(
     table.letter
     for table in (

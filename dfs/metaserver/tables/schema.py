@@ -14,6 +14,7 @@ from dfs.protocol.messages.mirrors import Mirror
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import DiskLabel
 from dfs.protocol.messages.space import TrashCut
+from dfs.protocol.messages.users import Group
 from dfs.protocol.redundancy import FIRST_SHARD
 
 HEAD = Table(b"M", "", r.Head)
@@ -96,6 +97,7 @@ ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
 NAMED_POLICIES = Table(b"&", "n", NamedPolicy)  # its name
+GROUPS = Table(b"*", "n", Group)  # its name
 IMPORT_NOTES = Table(b"#", "n", ImportNote)  # its subject
 ACCESS = Table(b"a", "", r.AccessRecord)
 NOTIFY_TARGETS = Table(b"@", "", r.NotifyRecord)

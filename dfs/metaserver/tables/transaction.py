@@ -33,6 +33,7 @@ from dfs.metaserver.tables.records import (
 from dfs.metaserver.tables.table import MARK, Record, Table
 from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.users import MAX_GROUPS, Group
 from dfs.protocol.redundancy import Policy
 
 MAX_EVENTS = 10_000
@@ -218,6 +219,9 @@ class Transaction:
     account, put_account = _shorthands(schema.USERS)
 
     # ---- tables that have a default, or that change together
+
+    def groups(self) -> list[Group]:
+        return [group for key in self.keys(schema.GROUPS, MAX_GROUPS) if (group := self.get(schema.GROUPS, *key))]
 
     def number(self, table: Table[NumberRecord], *key: Any) -> int | None:
         record = self._overlay.read(table.key(*key), table.codec)

@@ -9,12 +9,13 @@ from dfs.metaserver.tables.queries import ROW_BYTES, check_limit, describe
 from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.schema import FILES, FORMER, WAITING, file_id_of
 from dfs.metaserver.tables.visible import within
-from dfs.protocol.messages import ListTrash, TrashedFile, TrashOrder, TrashPage, User
+from dfs.protocol.messages import ListTrash, TrashedFile, TrashOrder, TrashPage
+from dfs.protocol.rights.judge import Principal
 
 PLACE = 16  # bytes of a key of WAITING, behind its letter
 
 
-def list_trash(store: IKeyValueStore, request: ListTrash, user: User) -> TrashPage:
+def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> TrashPage:
     """A page of the trash, without its stand-ins.  Raises BadRequest."""
     check_limit(request.limit)
     rows, clocks = _rows(store, request, user), clock.read(store)
@@ -33,7 +34,7 @@ def list_trash(store: IKeyValueStore, request: ListTrash, user: User) -> TrashPa
     return TrashPage(tuple(files), rows[request.limit - 1][0][1:] if len(rows) > request.limit else b"")
 
 
-def _rows(store: IKeyValueStore, request: ListTrash, user: User) -> list[tuple[bytes, int]]:
+def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tuple[bytes, int]]:
     """Keys with their file ids, and one more than the page takes if there are more."""
     token, limit = request.token, request.limit + 1
     if request.order is TrashOrder.BY_NAME:  # its token shows a name, so it reads only what the user may see

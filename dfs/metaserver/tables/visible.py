@@ -1,4 +1,4 @@
-"""What the check of rights asks of the tables: the names behind file ids, and listings that see only some prefixes."""
+"""Listings that see only some prefixes."""
 
 from __future__ import annotations
 
@@ -6,63 +6,18 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import FileRecord, FileState
-from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import Right, User
-from dfs.protocol.messages.rights import Chunks, Need
+from dfs.protocol.rights.judge import Principal
 
 Found = TypeVar("Found")
 
 
-def by_name(store: IKeyValueStore, needs: list[Need]) -> tuple[list[Need], set[int]]:
-    """Resolve the file ids in ``needs`` to names.  Also returns the ids that have no name."""
-    unknown: set[int] = set()
-    found: list[Need] = []
-    for need in needs:
-        right, subject = _owner(store, need[1]) if isinstance(need[1], Chunks) else need
-        if not isinstance(subject, int):
-            found.append(need)
-        elif (name := _name(store, subject, right)) is not None:
-            found.append((right, name))
-        else:
-            unknown.add(subject)
-    return found, unknown
-
-
-def _name(store: IKeyValueStore, file_id: int, right: Right) -> str | None:
-    """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
-    no right to read it, except to the version that a reader opened before an append."""
-    record = schema.FILES.get(store, file_id) or queries.upload(store, file_id)
-    if isinstance(record, FileRecord) and record.state is FileState.CONTENT and right is Right.READ:
-        return record.name if _begins_with(store, record.name, file_id) else None
-    return None if record is None else record.name
-
-
-def _begins_with(store: IKeyValueStore, name: str, content: int) -> bool:
-    file = schema.FILES.get(store, queries.named(store, name) or 0)
-    if file is None or not (file.extents and file.size):
-        return False
-    return queries.extent(store, file.extents, 0).content == content
-
-
-def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:
-    """The file whose name decides about these chunks.  Raises FileNotFound, BadRequest."""
-    if chunks.shown_by is None:
-        return Right.READ if queries.upload(store, chunks.file_id) is None else Right.WRITE, chunks.file_id
-    page = queries.list_extents(store, chunks.shown_by.file_id, chunks.shown_by.offset, 1)
-    if [extent.content.file_id for extent in page.extents] != [chunks.file_id]:
-        raise FileNotFound(f"file {chunks.shown_by.file_id} does not show file {chunks.file_id} there")
-    return Right.READ, chunks.shown_by.file_id
-
-
-def within(store: IKeyValueStore, user: User, question: Callable[..., Found], *arguments: Any) -> Found:
+def within(store: IKeyValueStore, user: Principal, question: Callable[..., Found], *arguments: Any) -> Found:
     """Ask a question that scans a table by names as if only those that the user may list were there.  So neither an
     entry nor a page's token shows another name, and hidden names cost no time."""
-    prefixes = user.prefixes(Right.LIST)
-    if hidden := [each.prefix.encode() for each in user.denied if each.actions & Right.LIST.value]:
-        return question(_Visible(_Without(store, hidden), prefixes), *arguments)
-    return question(store if "" in prefixes else _Visible(store, prefixes), *arguments)
+    shown, hidden = user.visible
+    if hidden:
+        return question(_Visible(_Without(store, [each.encode() for each in hidden]), shown), *arguments)
+    return question(store if "" in shown else _Visible(store, shown), *arguments)
 
 
 class _Visible:

@@ -22,7 +22,8 @@
     notify    where notifications go
     events    the rules of bucket notifications, and how far each target has got
     users     users, rights and keys; what gateways ask
-    permits   named policies, and the actions that they allow
+    permits   actions, statements and named policies
+    audit     the audit log, and why a request is refused
     sign_on   temporary keys, and OpenID Connect providers
     public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
@@ -41,6 +42,7 @@ Requests are imperative, answers are nouns.  Times are cluster time in milliseco
 specification.
 """
 
+from dfs.protocol.messages.audit import *
 from dfs.protocol.messages.backups import *
 from dfs.protocol.messages.batches import *
 from dfs.protocol.messages.chunks import *

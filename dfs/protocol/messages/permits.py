@@ -1,4 +1,4 @@
-"""Named policies, and the actions that they allow and deny by prefix (doc/adr/iam.md)."""
+"""Actions, statements, and the named policies that are made of them (doc/adr/iam.md)."""
 
 from __future__ import annotations
 
@@ -9,19 +9,20 @@ from typing import Annotated
 
 from attrs import evolve
 
-from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
+from dfs.protocol.patterns import OWN_NAME, escaped
 from dfs.protocol.values import Name
 
 MAX_NAMED_POLICIES = 2000  # of a cluster, with those of single keys
 MAX_ATTACHED = 16  # policies of one user
 MAX_CLAIM_RULES = 64  # of one provider, and so policies of one person
 MAX_PERMITS = 64  # that one policy allows, and that it denies
+MAX_STATEMENTS = 64  # of one policy
+MAX_CONDITIONS = 16  # of one statement
 MAX_POLICY_TEXT = 20 << 10
 POLICY_PAGE = 24
-OWN_NAME = "${aws:username}"
-"""In a prefix of a policy it stands for the name of the user."""
 
 PolicyName = Annotated[str, Text(160)]
 Origin = Annotated[str, Text(255)]
@@ -75,6 +76,10 @@ class Action(enum.IntFlag):
     STAT = 1 << 41  # a file's size and properties.  Any right has it, but of S3's actions only GetObject
     PUT_NOTIFICATION = 1 << 42
     LISTEN = 1 << 43  # beside LIST
+    HISTORY = 1 << 44  # beside GET: read the trash, the window and snapshots
+    RESTORE = 1 << 45  # beside PUT
+    STAT_PAST = 1 << 46  # beside STAT
+    SET_HOLD = 1 << 47  # lifting a legal hold takes PUT_HOLD too
 
 
 def _actions(names: str) -> int:
@@ -82,10 +87,13 @@ def _actions(names: str) -> int:
 
 
 ALL_ACTIONS = sum(action.value for action in Action)
+STORED_ACTIONS = 2 * Action.STAT.value - 1
+"""Those that a Permit may have.  A member of 0.4.0 refuses others."""
+PAST = _actions("HISTORY RESTORE STAT_PAST")
 ATTRIBUTES = _actions("GET_ATTRIBUTES GET_VERSION_ATTRIBUTES")
-ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | Action.STAT.value
+ON_OBJECTS = (Action.LIST_VERSIONS.value - 1 - Action.LIST.value) | ATTRIBUTES | PAST | _actions("STAT SET_HOLD")
 LISTINGS = _actions("LIST LIST_VERSIONS LIST_UPLOADS")
-MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC PUT_NOTIFICATION")
+MANAGING = _actions("BYPASS PUT_HOLD PUT_VERSIONING PUT_LOCKING PUT_PUBLIC DELETE_PUBLIC")
 _OF_ANY_RIGHT = _actions(
     "GET_TAGS GET_RETENTION GET_HOLD SEE_BUCKET GET_VERSIONING GET_LOCKING GET_PUBLIC GET_BUCKET_TAGS GET_CORS "
     "GET_ENCRYPTION GET_PUBLIC_STATUS GET_NOTIFICATION GET_REPLICATION STAT"
@@ -97,7 +105,7 @@ _OF_WRITE = _actions(
 _OF_RIGHTS = {
     1: _OF_ANY_RIGHT | Action.GET.value | ATTRIBUTES,
     2: _OF_ANY_RIGHT | _OF_WRITE,
-    4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE LISTEN"),
+    4: _OF_ANY_RIGHT | LISTINGS | _actions("LIST_PARTS GET_LIFECYCLE"),
     8: _OF_ANY_RIGHT | _actions("DELETE ERASE DELETE_BUCKET GET_LIFECYCLE PUT_LIFECYCLE"),
     16: MANAGING - Action.PUT_HOLD.value,
     16 | 2: Action.PUT_HOLD.value,  # it also takes a hold off
@@ -105,7 +113,7 @@ _OF_RIGHTS = {
 
 
 def actions_of(rights: int) -> int:
-    """The actions that a rule with these rights allows."""
+    """The actions that a Permit stores for a rule with these rights."""
     found = 0
     for needed, actions in _OF_RIGHTS.items():
         found |= actions if rights & needed == needed else 0
@@ -128,10 +136,64 @@ def joined(permits: Iterable[Permit]) -> tuple[Permit, ...]:
     return tuple(Permit(prefix, actions[prefix]) for prefix in sorted(actions) if actions[prefix])
 
 
+Patterns = Annotated[tuple[Annotated[str, Text(4200)], ...], AtMost(128)]
+"""See dfs.protocol.patterns."""
+
+
+@record
+class Condition:
+    """An operator and a key of IAM.  It holds if any of the values matches, or with a negated operator if none does."""
+
+    operator: Annotated[str, Text(32)]
+    key: Annotated[str, Text(160)]
+    values: Patterns
+
+
+@record
+class Statement:
+    """Allows or ``denies`` actions on the names that match a pattern, while all conditions hold.
+
+    :ivar is_negated: it is about the names that match no pattern.
+    :ivar label: where people find it.
+    :ivar is_rule: it stands for a rule by prefix.
+    """
+
+    denies: bool
+    actions: U64
+    patterns: Patterns
+    is_negated: bool = False
+    conditions: Annotated[tuple[Condition, ...], AtMost(MAX_CONDITIONS)] = ()
+    label: Annotated[str, Text(512)] = ""
+    is_rule: bool = False
+
+    def for_user(self, name: str) -> Statement:
+        """A copy with ``name`` in place of OWN_NAME."""
+
+        def filled(texts: tuple[str, ...]) -> tuple[str, ...]:
+            return tuple(text.replace(OWN_NAME, escaped(name)) for text in texts)
+
+        conditions = tuple(evolve(each, values=filled(each.values)) for each in self.conditions)
+        return evolve(self, patterns=filled(self.patterns), conditions=conditions)
+
+
+Statements = Annotated[tuple[Statement, ...], AtMost(MAX_STATEMENTS), Since(7)]
+
+
+@record
+class Layer:
+    """The statements of a user, of a key or of a session."""
+
+    name: Annotated[str, Text(200)]
+    statements: Annotated[tuple[Statement, ...], AtMost(0xFFFF)]
+
+
 @record
 class NamedPolicy:
     """What is ``denied`` is refused, whichever rule or policy allows it.  ``text`` is the IAM document that says the
-    same, if there is one."""
+    same, if there is one.
+
+    A policy that permits cannot express has ``statements``, and only those count.  Its permits are for older clients,
+    and allow less."""
 
     name: PolicyName
     allowed: Annotated[tuple[Permit, ...], AtMost(MAX_PERMITS)] = ()
@@ -140,6 +202,7 @@ class NamedPolicy:
     denies_admin: bool = False
     text: Annotated[str, Text(MAX_POLICY_TEXT)] = ""
     origin: Origin = ""
+    statements: Statements = ()
 
     def for_user(self, name: str) -> NamedPolicy:
         """A copy of the policy with ``name`` in place of OWN_NAME, and without its text."""
@@ -147,20 +210,21 @@ class NamedPolicy:
             joined(Permit(each.prefix.replace(OWN_NAME, name), each.actions) for each in permits)
             for permits in (self.allowed, self.denied)
         )
-        return evolve(self, allowed=allowed, denied=denied, text="")
+        statements = tuple(each.for_user(name) for each in self.statements)
+        return evolve(self, allowed=allowed, denied=denied, text="", statements=statements)
 
     def means(self, other: NamedPolicy) -> bool:
         """Whether both allow and deny the same."""
-        return len({(each.allowed, each.denied, each.admin, each.denies_admin) for each in (self, other)}) == 1
+        return evolve(self, name="", text="", origin="") == evolve(other, name="", text="", origin="")
 
 
 BUILT_IN = {
     policy.name: policy
     for policy in (
-        NamedPolicy("consoleAdmin", (Permit("", ALL_ACTIONS),), admin=True),
+        NamedPolicy("consoleAdmin", (Permit("", STORED_ACTIONS),), admin=True),
         NamedPolicy("diagnostics"),
         NamedPolicy("readonly", (Permit("", _actions("GET STAT SEE_BUCKET")),)),
-        NamedPolicy("readwrite", (Permit("", ALL_ACTIONS),)),
+        NamedPolicy("readwrite", (Permit("", STORED_ACTIONS),)),
         NamedPolicy("writeonly", (Permit("", _actions("PUT")),)),
     )
 }
@@ -187,9 +251,10 @@ class SetNamedPolicy:
 
 @record
 class ListNamedPolicies:
-    """List the policies whose names sort after ``after``."""
+    """List the policies whose names sort after ``after``; with ``of_user`` only those that this user has."""
 
     after: PolicyName
+    of_user: Annotated[str, Text(64), Since(7)] = ""
 
 
 @record

@@ -9,12 +9,16 @@ from typing import Annotated
 from dfs.codec.fields import U8, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.permits import Statement, Statements
 from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
-from dfs.protocol.messages.users import Rule
+from dfs.protocol.messages.users import Right, Rule
+from dfs.protocol.patterns import Pattern
 from dfs.protocol.values import Name
 
 MAX_POLICY = 20 << 10  # bytes of a bucket policy, as in S3
 PUBLIC_PAGE = 32  # folders that one ListPublic looks at
+
+_ON_FILES = (Right.READ | Right.WRITE | Right.DELETE).value
 
 PublicRules = Annotated[tuple[Rule, ...], AtMost(_MAX_RULES + 1)]
 
@@ -29,10 +33,12 @@ def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 
 @record
 class PublicPolicy:
-    """Rules whose prefixes are whole names.  ``text`` is the S3 policy that they were made from, if any."""
+    """Rules whose prefixes are whole names, or ``statements`` where rules cannot express the policy.  ``text`` is the
+    S3 policy that they were made from, if any."""
 
     rules: PublicRules = ()
     text: Annotated[str, Text(MAX_POLICY)] = ""
+    statements: Statements = ()
 
 
 class PublicBlock(enum.IntFlag):
@@ -54,7 +60,22 @@ class Public:
     acl: U8 = 0
     block: Annotated[U8, Since(7)] = 0
 
+    @property
+    def statements(self) -> tuple[Statement, ...]:
+        """Those that are in force."""
+        return () if self.block and self.block & PublicBlock.POLICIES else self.policy.statements
+
     def rules(self, folder: str) -> tuple[Rule, ...]:
+        """All that may be public.  Patterns, conditions and denials of the statements can leave less."""
+        rules = [*self.plain_rules(folder)]
+        for each in (statement for statement in self.statements if not statement.denies):
+            prefixes = [folder] if each.is_negated else [Pattern(text).beginning for text in each.patterns]
+            rules += [Rule(folder, each.actions & Right.LIST.value)]
+            rules += [Rule(it if it.startswith(folder) else folder, each.actions & _ON_FILES) for it in prefixes]
+        found = merged(rules)
+        return found if len(found) <= _MAX_RULES + 1 else merged(Rule(folder, each.rights) for each in found)
+
+    def plain_rules(self, folder: str) -> tuple[Rule, ...]:
         """The rules of the policy and the ACL that are in force, merged."""
         of_policy = () if self.block and self.block & PublicBlock.POLICIES else self.policy.rules
         return merged((*of_policy, Rule(folder, 0 if self.block and self.block & PublicBlock.ACLS else self.acl)))

@@ -1,4 +1,4 @@
-"""The terms in which the table of messages says what a user needs for a request.
+"""The terms in which the table of messages says which actions a request takes.
 
 dfs.metaserver.access.guard checks them before the handler runs.
 """
@@ -6,14 +6,25 @@ dfs.metaserver.access.guard checks them before the handler runs.
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from dfs.protocol import messages as m
-from dfs.protocol.values import FileSpec
+from attrs import evolve
 
-READ, WRITE, LIST, DELETE, ANY = m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE, m.Right.ALL
-ONLY_ADMIN = m.Right(0)  # no rule gives it
+from dfs.codec.record import record
+from dfs.protocol import messages as m
+from dfs.protocol.messages import Action
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.permits import actions_of
+from dfs.protocol.values import TAG, FileSpec, When
+
+GET, PUT, LIST, DELETE = Action.GET.value, Action.PUT.value, Action.LIST.value, Action.DELETE.value
+ANY = GET | PUT | LIST | DELETE
+STAT = GET | Action.STAT.value
+ONLY_ADMIN = 0  # no statement gives it
+
+_CORS = "dfs.s3.cors"
+_OF_PROPERTIES = {TAG: Action.PUT_BUCKET_TAGS, _CORS: Action.PUT_CORS, "dfs.s3.encryption": Action.PUT_ENCRYPTION}
 
 
 class Rank(enum.Enum):
@@ -25,81 +36,198 @@ class Rank(enum.Enum):
     ADMIN = enum.auto()
 
 
-class Below(NamedTuple):
-    """Some of the names that begin with ``prefix``: the answer is cut down to those that the user may list."""
+@record
+class Below:
+    """Some name that begins with ``prefix``."""
 
     prefix: str
 
 
-class Chunks(NamedTuple):
-    """
-    The chunks of a file, or of content that another file shows, as the subject of a right.  Those of an upload need the
-    right to write instead.
-    """
+@record
+class Throughout:
+    """Every name that begins with ``prefix``."""
+
+    prefix: str
+
+
+@record
+class Listing:
+    """A listing.  Its answer is cut down to the names that the user may list."""
+
+    prefix: str
+    delimiter: str = ""
+
+
+@record
+class Former:
+    """The file that had a name, or is a version of it."""
+
+    name: str
+    when: When
+
+
+@record
+class Tagged:
+    """A name, and the tags of its file."""
+
+    name: str
+    tags: tuple[tuple[str, str], ...]
+
+
+@record
+class Chunks:
+    """The chunks of a file, or of content that another file shows.  Those of an upload need PUT instead."""
 
     file_id: int
     shown_by: m.ShownBy | None
 
 
-Subject = str | int | Below | Chunks
-"""A name or a whole prefix; or a file id, which stands for the name that the file or upload has now, or had last."""
+Named = str | Tagged | Below | Throughout | Listing
+Subject = Named | Former | Chunks | int
+"""A file id stands for the name that the file or upload has now, or had last."""
 
-Need = tuple[m.Right, Subject]
-"""At least one of the rights."""
+Need = tuple[int, Subject]
+"""At least one of these actions.  On the marker of a top folder, PUT is CREATE_BUCKET and DELETE is DELETE_BUCKET."""
+
+
+def name_of(subject: Named | Former) -> str:
+    if isinstance(subject, str):
+        return subject
+    return subject.name if isinstance(subject, Tagged | Former) else subject.prefix
 
 
 class Rights(NamedTuple):
     """:ivar needs: of a request; the user must have each.
     :ivar changes: the request changes something, and so stands in the audit log.
     :ivar login: guests of an open cluster may not ask either: they could keep a way in, or lock themselves out.
+    :ivar for_own_keys: users of a lower rank may ask it about their own keys.
     """
 
     needs: Callable[[Any], Iterable[Need]] = lambda request: ()
     rank: Rank = Rank.USER
     changes: bool = False
     login: bool = False
+    for_own_keys: bool = False
 
 
-def on_files(right: m.Right, *files: m.GetFile | m.DeleteFile) -> list[Need]:
-    return [(right, subject) for file in files for subject in (file.name, file.file_id) if subject is not None]
+def every(actions: int, subject: Subject) -> list[Need]:
+    return [(action.value, subject) for action in Action(actions)]
+
+
+def on_file(actions: int, subject: str | int, when: When | None = None) -> list[Need]:
+    """A version of S3 takes what the present file takes.  The rest of the past takes more."""
+    if when is None:
+        return [(actions, subject)]
+    former = Former(subject, when) if isinstance(subject, str) else subject
+    if when.version_id is not None and isinstance(subject, str):
+        return [(actions, former)]
+    return [(actions, former), ((Action.HISTORY if actions == GET else Action.STAT_PAST).value, former)]
+
+
+def on_files(actions: int, *files: m.GetFile | m.DeleteFile) -> list[Need]:
+    subjects = [(each, getattr(file, "when", None)) for file in files for each in (file.name, file.file_id)]
+    return [need for subject, when in subjects if subject is not None for need in on_file(actions, subject, when)]
+
+
+def on_source(source: m.Source) -> list[Need]:
+    return on_file(GET, source.name, None if source.version_id is None else When(version_id=source.version_id))
 
 
 def on_upload(request: Any) -> list[Need]:
-    return [(WRITE, request.file_id)]
+    return [(PUT, request.file_id)]
 
 
 def to_upload(request: m.CreateUpload) -> list[Need]:
-    """The rights that an upload needs.  No right allows a backup of the metadata, so only an admin stores one."""
+    """No action allows a backup of the metadata, so only an admin stores one."""
     is_backup = request.part is not None and not request.part.owner
-    return [(ONLY_ADMIN, request.name) if is_backup else to_write(request.name, request.spec)]
+    return [(ONLY_ADMIN, request.name)] if is_backup else to_write(request.name, request.spec)
 
 
-def to_write(name: str, spec: FileSpec | None) -> Need:
-    """The right that writing a file needs.  Only an admin sets the time of a file."""
-    return ONLY_ADMIN if spec is not None and spec.provenance else WRITE, name
+def to_write(name: str, spec: FileSpec | None) -> list[Need]:
+    """Only an admin sets the time of a file."""
+    found: list[Need] = [(ONLY_ADMIN if spec is not None and spec.provenance else PUT, name)]
+    if spec is not None and spec.lock:
+        found += every(Action.PUT_RETENTION * bool(spec.lock.mode) | Action.SET_HOLD * spec.lock.legal_hold, name)
+    return found
 
 
 def to_upload_all(request: m.CreateUploads | m.ReserveUploads | m.StoreFiles) -> list[Need]:
-    return [to_write(upload.name, upload.spec) for upload in request.uploads]
+    return [need for upload in request.uploads for need in to_write(upload.name, upload.spec)]
 
 
-def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
-    """The rights that a move needs.  Without READ a user could move a file to where they may read it."""
-    return [(READ, source), (DELETE, source), (WRITE, target), *([(DELETE, target)] if replace else [])]
+def to_move(source: Subject, target: Subject, replace: bool) -> list[Need]:
+    """Without GET a user could move a file to where they may read it."""
+    return [(GET, source), (DELETE, source), (PUT, target), *([(DELETE, target)] if replace else [])]
+
+
+def to_rename_folder(request: m.RenameFolder) -> Iterator[Need]:
+    """A top folder takes its settings along, so on one a rename needs all that the right of that name gives."""
+    for actions, subject in to_move(Throughout(request.folder), Throughout(request.target), request.replace):
+        assert isinstance(subject, Throughout)
+        yield from every(actions_of(actions) if subject.prefix == top_folder(subject.prefix) else actions, subject)
+
+
+def to_restore(request: m.RestoreFile) -> list[Need]:
+    if not request.name:
+        return every(PUT | Action.RESTORE, request.file_id)
+    return [*to_move(request.file_id, request.name, False), (Action.HISTORY.value, request.file_id)]
+
+
+def to_erase(subject: str | int, bypass: bool = False) -> list[Need]:
+    return every(DELETE | Action.ERASE | Action.BYPASS * bypass, subject)
+
+
+def to_lock(request: m.SetLock) -> list[Need]:
+    hold = {None: 0, True: Action.SET_HOLD, False: Action.SET_HOLD | Action.PUT_HOLD}[request.legal_hold]
+    retention = Action.PUT_RETENTION * (request.retention is not None or request.legal_hold is None)
+    return every(hold | retention | Action.BYPASS * request.bypass, _version(request.name, request.version_id))
+
+
+def to_describe(request: m.SetProperties) -> Iterator[Need]:
+    """Tags have actions of their own."""
+    if request.name == top_folder(request.name):
+        yield from every(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
+        return
+    changed, file = _changed(request), _version(request.name, request.version_id)
+    if changed - {TAG}:
+        yield PUT, file
+    if TAG in changed or not changed:
+        has_tags = any(each.key.startswith(TAG) for each in request.properties.own)
+        yield int(Action.PUT_TAGS | (0 if has_tags else Action.DELETE_TAGS) | (0 if changed else PUT)), file
+
+
+def to_describe_folder(request: m.SetFolderProperties) -> Iterator[Need]:
+    yield sum(_OF_PROPERTIES.values()) | Action.DELETE_CORS.value, request.folder
+    of_keys = _OF_PROPERTIES if request.properties.get(_CORS) else _OF_PROPERTIES | {_CORS: Action.DELETE_CORS}
+    yield from ((of_keys.get(key, Action.CREATE_BUCKET).value, request.folder) for key in sorted(_changed(request)))
+
+
+def _version(name: str, version_id: int | None) -> Subject:
+    return name if version_id is None else Former(name, When(version_id=version_id))
+
+
+def _changed(request: m.SetProperties | m.SetFolderProperties) -> set[str]:
+    """The keys whose values may change, with TAG for any tag and "" for what has no key."""
+    new, former = request.properties, request.former
+    if former is None:
+        return {"", TAG}
+    keys = {TAG if each.key.startswith(TAG) else each.key for each in set(new.own) ^ set(former.own)}
+    return keys if evolve(new, own=former.own) == former else keys | {""}
 
 
 def to_publish(request: m.SetPublic) -> list[Need]:
-    """The rights that making names public needs: MANAGE and each right given, so nobody gains a right that way."""
+    """Making names public needs each action that it gives, so nobody gains one that way."""
     rules = m.Public(request.policy or m.PublicPolicy(), request.acl or 0).rules(request.folder)
     if request.block is not None:  # it may bring any stored rule into force
         rules = (m.Rule(request.folder, m.Right.ALL),)
-    given = [(right, rule.prefix) for rule in rules for right in m.Right if right & rule.rights]
-    return [(m.Right.MANAGE, request.folder), *given]
+    is_removal = request.policy == m.PublicPolicy() and request.acl is None and request.block is None
+    given = [need for rule in rules for need in every(rule.rights & ANY, Throughout(rule.prefix))]
+    return [((Action.DELETE_PUBLIC if is_removal else Action.PUT_PUBLIC).value, request.folder), *given]
 
 
-def past_lock(right: m.Right, name: str, weakens: bool) -> list[Need]:
-    """Getting past a lock needs MANAGE as well."""
-    return [(right, name), *([(m.Right.MANAGE, name)] if weakens else [])]
+def on_folder(actions: Action) -> Callable[[Any], Iterable[Need]]:
+    """The request needs one of these actions on its ``folder``."""
+    return lambda request: [(actions.value, request.folder)]
 
 
 def needs(of_request: Callable[[Any], Iterable[Need]]) -> Rights:
@@ -116,3 +244,5 @@ ANY_USER = Rights()
 ADMIN_READ = Rights(rank=Rank.ADMIN)
 ADMIN_CHANGE = Rights(rank=Rank.ADMIN, changes=True)
 KEY_CHANGE = Rights(rank=Rank.ADMIN, changes=True, login=True)
+OWN_KEY_READ = ADMIN_READ._replace(for_own_keys=True)
+OWN_KEY_CHANGE = KEY_CHANGE._replace(for_own_keys=True)

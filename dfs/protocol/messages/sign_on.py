@@ -8,7 +8,7 @@ from typing import Annotated
 
 from attrs import field, frozen
 
-from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Text
+from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES, NamedPolicy, PolicyName
@@ -36,11 +36,15 @@ def is_provider_name(name: str) -> bool:
 
 @record
 class ClaimRule:
-    """Whoever has this value in this claim gets the policy.  A ``*`` at the end of the value stands for any rest."""
+    """Whoever has this value in this claim gets the policy.  A ``*`` at the end of the value stands for any rest.
+
+    :ivar revision: set by the cluster, and higher for a claim and value that were added later.
+    """
 
     claim: ClaimName
     value: Annotated[str, Text(MAX_CLAIM_VALUE)]
     policy: PolicyName
+    revision: Annotated[U64, Since(7)] = 0
 
     @property
     def condition(self) -> int:
@@ -135,12 +139,14 @@ class Person:
     :ivar name: for people to read.
     :ivar unique_name: stands for OWN_NAME in policies.
     :ivar conditions: of the provider's rules that the claims met.
+    :ivar revision: the highest of the rules that were tried.  Later ones count with their denials.
     """
 
     name: UserName
     unique_name: UserName
     subject: Annotated[str, Text(255)]
     conditions: Annotated[tuple[U64, ...], AtMost(MAX_CLAIM_RULES)]
+    revision: Annotated[U64, Since(7)] = 0
 
 
 @record

@@ -13,36 +13,51 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import at_level
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, MalformedMessage, UnknownRequest
 from dfs.protocol.limits import MAX_BODY
+from dfs.protocol.messages.permits import Action, actions_of
 from dfs.protocol.messages.rights import (
     ADMIN_CHANGE,
     ADMIN_READ,
     ANY,
     ANY_USER,
     DELETE,
+    GET,
     KEY_CHANGE,
     LIST,
     ONLY_ADMIN,
-    READ,
-    WRITE,
+    OWN_KEY_CHANGE,
+    OWN_KEY_READ,
+    PUT,
+    STAT,
     Below,
     Chunks,
+    Listing,
     Need,
     Rank,
     Rights,
+    Throughout,
     changes,
+    every,
     needs,
+    on_file,
     on_files,
+    on_folder,
+    on_source,
     on_upload,
-    past_lock,
+    to_describe,
+    to_describe_folder,
+    to_erase,
+    to_lock,
     to_move,
     to_publish,
+    to_rename_folder,
+    to_restore,
     to_upload,
     to_upload_all,
     to_write,
@@ -101,45 +116,52 @@ def _inner(request: Any) -> Iterable[Need]:
     return rights_of(type(request.request)).needs(request.request)
 
 
+def _to_compose(request: m.ComposeFile) -> Iterable[Need]:
+    return [*(need for each in request.sources for need in on_source(each)), *to_write(request.target, request.spec)]
+
+
+_SEES_UPLOAD = (Action.PUT | Action.LIST_PARTS | Action.ABORT_UPLOAD).value  # each of them looks the upload up
+_SEES_VERSIONS = (Action.LIST | Action.LIST_VERSIONS).value
+
 REQUESTS: dict[int, Entry] = {
     # uploads
     0x01: _client(m.CreateUpload, m.UploadGranted, changes(to_upload)),
     0x0E: _client(m.CreateUploads, m.UploadsGranted, changes(to_upload_all)),
     0x7B: _client(m.ReserveUploads, m.UploadsGranted, changes(to_upload_all)),
-    0x7C: _client(m.AbortReserved, m.ReservedAborted, changes(lambda r: [(WRITE, r.name)])),
+    0x7C: _client(m.AbortReserved, m.ReservedAborted, changes(lambda r: [(PUT, r.name)])),
     0x02: _client(m.ResumeUpload, m.UploadGranted, changes(on_upload)),
     0x03: _client(m.AllocateChunks, m.Placements, needs(on_upload)),
     0x04: _client(m.ReplaceChunk, m.Placements, needs(on_upload)),
     0x47: _client(m.CommitShards, m.CommitOutcomes, needs(lambda r: on_upload(r.chunk))),
     0x77: _client(
-        m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
+        m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(PUT, upload.name) for upload in r.uploads])
     ),
     0x208: _client(m.StoreFiles, m.FilesStored, changes(to_upload_all)),  # 0x7E before it
     0x209: _client(m.StoreChunk, m.CommitOutcomes, needs(on_upload)),
     0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
-    0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),
+    0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(PUT, file.file_id) for file in r.files])),
     0x07: _client(m.AbortUpload, m.Done, changes(on_upload)),
-    0x58: _client(m.BeginMultipart, m.MultipartUpload, changes(lambda r: [to_write(r.name, r.spec)])),
-    0x59: _client(m.CopyPart, m.Part, changes(lambda r: [(READ, r.source.name), (WRITE, r.name)])),
-    0x5A: _client(m.CompleteMultipart, m.Completion, changes(lambda r: [(WRITE, r.name)])),
-    0x5E: _client(m.AbortMultipart, m.Done, changes(lambda r: [(WRITE, r.name)])),
-    0x1F: _client(m.GetRecipe, (m.Recipe, m.Done), needs(lambda r: [(WRITE, r.name)])),
-    0x5B: _client(m.ListParts, m.PartPage, needs(lambda r: [(WRITE | LIST, r.name)])),
-    0x5C: _client(m.ListMultiparts, m.MultipartPage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0x58: _client(m.BeginMultipart, m.MultipartUpload, changes(lambda r: to_write(r.name, r.spec))),
+    0x59: _client(m.CopyPart, m.Part, changes(lambda r: [*on_source(r.source), (PUT, r.name)])),
+    0x5A: _client(m.CompleteMultipart, m.Completion, changes(lambda r: [(PUT, r.name)])),
+    0x5E: _client(m.AbortMultipart, m.Done, changes(lambda r: every(Action.ABORT_UPLOAD, r.name))),
+    0x1F: _client(m.GetRecipe, (m.Recipe, m.Done), needs(lambda r: [(PUT, r.name)])),
+    0x5B: _client(m.ListParts, m.PartPage, needs(lambda r: [(_SEES_UPLOAD, r.name)])),
+    0x5C: _client(m.ListMultiparts, m.MultipartPage, needs(lambda r: every(Action.LIST_UPLOADS, Listing(r.prefix)))),
     0x60: _client(m.GetTicket, m.Ticket, Rights(login=True)),
     0xA7: _client(m.Join, m.Joined, Rights(changes=True, login=True)),
     0xA8: _client(m.GetAuthority, m.Authority, ANY_USER),
     # reads
-    0x5F: _client(m.OpenRange, m.RangeOpened, needs(lambda r: [(READ, r.name)])),
-    0x5D: _client(m.LocatePart, m.PartRange, needs(lambda r: [(READ, r.file_id)])),
-    0x08: _client(m.GetFile, m.FileInfo, needs(lambda r: on_files(ANY, r))),
-    0x14: _client(m.OpenFiles, m.FilesOpened, needs(lambda r: on_files(READ, *r.files))),
-    0x09: _client(m.ListChunks, m.ChunkPage, needs(lambda r: [(READ, Chunks(r.file_id, r.shown_by))])),
-    0x1E: _client(m.ListExtents, m.ExtentPage, needs(lambda r: [(READ, r.file_id)])),
-    0x19: _client(m.Explain, m.Explanation, needs(lambda r: [(READ, r.file_id)])),
-    0x0A: _client(m.ListFiles, m.FilePage, needs(lambda r: [(LIST, Below(r.prefix))])),
-    0x17: _client(m.ListTrash, m.TrashPage, needs(lambda r: [(LIST, Below(""))])),
+    0x5F: _client(m.OpenRange, m.RangeOpened, needs(lambda r: on_file(GET, r.name, r.when))),
+    0x5D: _client(m.LocatePart, m.PartRange, needs(lambda r: [(GET, r.file_id)])),
+    0x08: _client(m.GetFile, m.FileInfo, needs(lambda r: on_files(STAT, r))),
+    0x14: _client(m.OpenFiles, m.FilesOpened, needs(lambda r: on_files(GET, *r.files))),
+    0x09: _client(m.ListChunks, m.ChunkPage, needs(lambda r: [(GET, Chunks(r.file_id, r.shown_by))])),
+    0x1E: _client(m.ListExtents, m.ExtentPage, needs(lambda r: [(GET, r.file_id)])),
+    0x19: _client(m.Explain, m.Explanation, needs(lambda r: [(GET, r.file_id)])),
+    0x0A: _client(m.ListFiles, m.FilePage, needs(lambda r: [(LIST, Listing(r.prefix, r.delimiter))])),
+    0x17: _client(m.ListTrash, m.TrashPage, needs(lambda r: [(LIST, Listing(""))])),
     0x38: _client(m.GetFileAt, m.FileAt, needs(_inner)),
     0x39: _client(m.ListChunksAt, m.ChunkPageAt, needs(_inner)),
     0x3A: _client(m.ListFilesAt, m.FilePageAt, needs(_inner)),
@@ -149,59 +171,51 @@ REQUESTS: dict[int, Entry] = {
     0x0B: _client(m.DeleteFile, (m.FileInfo, m.Done), changes(lambda r: on_files(DELETE, r))),
     0x15: _client(m.DeleteFiles, m.FilesDeleted, changes(lambda r: on_files(DELETE, *r.files))),
     0x16: _client(m.RenameFile, m.FileInfo, changes(lambda r: to_move(r.name, r.target, r.replace))),
-    0x1B: _client(
-        m.RestoreFile,
-        m.FileInfo,
-        changes(lambda r: to_move(r.file_id, r.name, False) if r.name else [(WRITE, r.file_id)]),
-    ),
-    0x1C: _client(m.SetProperties, m.FileInfo, changes(lambda r: [(WRITE, r.name)])),
-    0x1D: _client(
-        m.ComposeFile,
-        m.FileInfo,
-        changes(lambda r: [*((READ, each.name) for each in r.sources), to_write(r.target, r.spec)]),
-    ),
+    0x1B: _client(m.RestoreFile, m.FileInfo, changes(to_restore)),
+    0x1C: _client(m.SetProperties, m.FileInfo, changes(to_describe)),
+    0x1D: _client(m.ComposeFile, m.FileInfo, changes(_to_compose)),
     # folders
     0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
     0x44: _client(m.GetPolicy, m.FolderPolicy, ANY_USER),
     0x45: _client(m.SetPolicy, m.Done, ADMIN_CHANGE),
     0x20B: _client(m.UseFastShards, m.Done, ADMIN_CHANGE),
     0x46: _client(m.GetCoding, m.Coding, ADMIN_READ),
-    0x4E: _client(m.GetSchemes, m.Schemes, needs(lambda r: [(READ, file_id) for file_id in r.file_ids])),
+    0x4E: _client(m.GetSchemes, m.Schemes, needs(lambda r: [(GET, file_id) for file_id in r.file_ids])),
     0x70: _client(m.GetFolder, m.FolderInfo, needs(lambda r: [(ANY, Below(r.folder))])),
-    0x71: _client(m.SetFolderProperties, m.Done, changes(lambda r: [(WRITE, r.folder)])),
-    0x51: _client(m.RenameFolder, m.FolderRename, changes(lambda r: to_move(r.folder, r.target, r.replace))),
+    0x71: _client(m.SetFolderProperties, m.Done, changes(to_describe_folder)),
+    0x51: _client(m.RenameFolder, m.FolderRename, changes(to_rename_folder)),
     0x52: _client(m.GetFolderRename, m.FolderRename, needs(lambda r: [(DELETE, r.folder)])),
-    0x53: _client(m.ListUsage, m.UsagePage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0x53: _client(m.ListUsage, m.UsagePage, needs(lambda r: [(LIST, Listing(r.prefix))])),
     0x54: _client(m.SetQuota, m.Done, ADMIN_CHANGE),
-    0x55: _client(m.GetExpiry, m.Expiry, needs(lambda r: [(LIST | DELETE, r.folder)])),
-    0x56: _client(m.SetExpiry, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    0x55: _client(
+        m.GetExpiry, m.Expiry, needs(on_folder(Action.GET_LIFECYCLE | Action.PUT_LIFECYCLE | Action.DELETE_BUCKET))
+    ),
+    0x56: _client(m.SetExpiry, m.Done, changes(on_folder(Action.PUT_LIFECYCLE))),
     # the past
-    0x72: _client(m.GetMoment, m.Moment, needs(lambda r: [(READ | LIST, Below(r.folder))])),
+    0x72: _client(m.GetMoment, m.Moment, needs(lambda r: [(GET | LIST, Below(r.folder))])),
     0x73: _client(m.SetHistory, m.Done, ADMIN_CHANGE),
     0x74: _client(m.DropHistory, m.Done, ADMIN_CHANGE),
     0x75: _client(m.ListFormer, m.FormerPage, needs(lambda r: [(LIST, r.name)])),
-    0xE4: _client(m.PurgeFile, m.FileInfo, changes(lambda r: [(DELETE, r.file_id)])),
+    0xE4: _client(m.PurgeFile, m.FileInfo, changes(lambda r: to_erase(r.file_id))),
     0xE5: _client(m.CreateSnapshot, m.Snapshot, ADMIN_CHANGE),
     0xEB: _client(m.DropSnapshot, m.Done, ADMIN_CHANGE),
     0xEC: _client(m.LockSnapshot, m.Snapshot, ADMIN_CHANGE),
-    0xED: _client(m.ListSnapshots, m.Snapshots, needs(lambda r: [(READ | LIST, Below(r.folder))])),
-    0xEE: _client(m.SetVersioning, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
-    0xEF: _client(m.ListVersions, m.VersionPage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0xED: _client(m.ListSnapshots, m.Snapshots, needs(lambda r: [(GET | LIST, Below(r.folder))])),
+    0xEE: _client(m.SetVersioning, m.Done, changes(on_folder(Action.PUT_VERSIONING))),
+    0xEF: _client(m.ListVersions, m.VersionPage, needs(lambda r: [(_SEES_VERSIONS, Listing(r.prefix, r.delimiter))])),
     0xF0: _client(m.MarkDeleted, m.Version, changes(lambda r: [(ONLY_ADMIN if r.provenance else DELETE, r.name)])),
-    0xF1: _client(m.EraseVersion, m.Version, changes(lambda r: past_lock(DELETE, r.name, r.bypass))),
-    0xF2: _client(m.SetLocking, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
-    0xF3: _client(
-        m.SetLock, m.FileInfo, changes(lambda r: past_lock(WRITE, r.name, r.bypass or r.legal_hold is False))
-    ),
-    0xF4: _client(m.ListChanges, m.ChangePage, needs(lambda r: [(LIST, Below(r.folder))])),
-    0xF5: _client(m.RestoreSettings, m.Done, changes(lambda r: [(WRITE, r.folder), (DELETE, r.folder)])),
+    0xF1: _client(m.EraseVersion, m.Version, changes(lambda r: to_erase(r.name, r.bypass))),
+    0xF2: _client(m.SetLocking, m.Done, changes(on_folder(Action.PUT_LOCKING))),
+    0xF3: _client(m.SetLock, m.FileInfo, changes(to_lock)),
+    0xF4: _client(m.ListChanges, m.ChangePage, needs(lambda r: [(LIST, Listing(r.folder))])),
+    0xF5: _client(m.RestoreSettings, m.Done, changes(lambda r: every(actions_of(PUT | DELETE), Throughout(r.folder)))),
     # mirrors
     0xD3: _client(m.AddMirror, m.Mirror, ADMIN_CHANGE),
     0xD4: _client(m.RemoveMirror, m.Mirror, ADMIN_CHANGE),
     0xD5: _client(m.ConfirmDeletes, m.Mirror, ADMIN_CHANGE),
-    0xD6: _client(m.MoveMirror, m.Mirror, changes(lambda r: [(READ, r.folder), (LIST, r.folder)])),
+    0xD6: _client(m.MoveMirror, m.Mirror, changes(lambda r: every(GET | LIST, Throughout(r.folder)))),
     0xD7: _client(m.ListMirrors, m.MirrorList, ANY_USER),
-    0xF7: _client(m.FinishRound, m.Done, changes(lambda r: [(WRITE, r.prefix)])),
+    0xF7: _client(m.FinishRound, m.Done, changes(lambda r: [(PUT, Throughout(r.prefix))])),
     # the cluster
     0x76: _client(m.Echo, m.Echoed, Rights(rank=Rank.GUEST), purpose=None),  # on any connection
     0x0D: _client(m.GetStatus, m.Status, ANY_USER),
@@ -218,9 +232,9 @@ REQUESTS: dict[int, Entry] = {
     0x201: _client(m.ReportWitness, m.Done, ADMIN_CHANGE),
     0x202: _client(m.EndForks, m.Done, ADMIN_CHANGE),
     0x2C: _client(m.GetSpace, m.SpaceUse, ANY_USER),
-    0x2D: _client(m.CheckRoom, m.Done, needs(lambda r: [(WRITE, r.name)])),
+    0x2D: _client(m.CheckRoom, m.Done, needs(lambda r: [(PUT, r.name)])),
     0x2E: _client(m.EndIdleUploads, m.UploadsEnded, ADMIN_CHANGE),
-    0x2F: _client(m.EraseOlderVersion, m.Version, changes(lambda r: [(DELETE, r.name)])),
+    0x2F: _client(m.EraseOlderVersion, m.Version, changes(lambda r: to_erase(r.name))),
     0x79: _client(m.ReportGateway, m.Done, Rights(rank=Rank.GATEWAY)),
     0x13: _client(m.ListEvents, m.EventPage, ADMIN_READ),
     0x18: _client(m.Survey, m.SurveyPage, ADMIN_READ),
@@ -233,11 +247,11 @@ REQUESTS: dict[int, Entry] = {
     0x3B: _client(m.PollNotifications, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     0x3F: _client(m.PollWithoutLeader, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     # bucket notifications
-    0x270: _client(m.SetEventRules, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
+    0x270: _client(m.SetEventRules, m.Done, changes(on_folder(Action.PUT_NOTIFICATION))),
     0x271: _client(m.GetSubscriptions, m.Subscriptions, needs(lambda r: [(ANY, Below(r.folder))])),
     0x272: _client(m.GetBacklog, m.Backlog, Rights(rank=Rank.GATEWAY, login=True)),
     0x273: _client(m.KeepPosition, m.Done, Rights(rank=Rank.GATEWAY, login=True)),
-    0x274: _client(m.KeepFeed, m.Done, changes(lambda r: [(LIST, Below(r.folder))])),
+    0x274: _client(m.KeepFeed, m.Done, changes(lambda r: [(LIST, Listing(r.folder))])),
     # backups of the metadata
     0x9C: _client(m.GetBackups, m.Backups, ADMIN_READ),
     0x9D: _client(m.OpenTables, m.TablesOpened, KEY_CHANGE),
@@ -245,18 +259,24 @@ REQUESTS: dict[int, Entry] = {
     0x9F: _client(m.KeepBackup, m.Done, KEY_CHANGE),
     # users
     0x66: _client(m.GetAccess, m.Access, Rights(rank=Rank.GUEST)),
-    0x67: _client(m.ListUsers, m.AccountPage, ADMIN_READ),
+    0x67: _client(m.ListUsers, m.AccountPage, OWN_KEY_READ),
     0x6C: _client(m.ListGuests, m.Guests, ADMIN_READ),
-    0x68: _client(m.AddKey, m.NewKey, KEY_CHANGE),
+    0x68: _client(m.AddKey, m.NewKey, OWN_KEY_CHANGE),
     0x69: _client(m.ChangeUser, m.Done, KEY_CHANGE),
-    0x6A: _client(m.RevokeKeys, m.Done, KEY_CHANGE),
+    0x6A: _client(m.RevokeKeys, m.Done, OWN_KEY_CHANGE),
     0xA9: _client(m.ChangeTerms, m.Done, KEY_CHANGE),
-    0xAA: _client(m.ChangeKey, m.Done, KEY_CHANGE),
+    0xAA: _client(m.ChangeKey, m.Done, OWN_KEY_CHANGE),
     0xAB: _client(m.SetNamedPolicy, m.Done, KEY_CHANGE),
-    0xAC: _client(m.ListNamedPolicies, m.NamedPolicyPage, ADMIN_READ),
+    0xAC: _client(m.ListNamedPolicies, m.NamedPolicyPage, OWN_KEY_READ),
+    0x280: _client(m.ChangeGroup, m.Done, KEY_CHANGE),
+    0x281: _client(m.RemoveGroup, m.Done, KEY_CHANGE),
+    0x282: _client(m.ListGroups, m.GroupPage, ADMIN_READ),
+    0x283: _client(m.CheckAccess, m.Decision, ANY_USER),
+    0x284: _client(m.ReportRefusals, m.Done, Rights(rank=Rank.GATEWAY, login=True)),
+    0x285: _client(m.ReadAudit, m.AuditPage, Rights(rank=Rank.ADMIN, login=True)),
     0x250: _client(m.SetImportNote, m.Done, ADMIN_CHANGE),
     0x251: _client(m.ListImportNotes, m.ImportNotePage, ADMIN_READ),
-    0xAD: _client(m.GetBodyKey, m.SigningKey, Rights(rank=Rank.ADMIN, login=True)),
+    0xAD: _client(m.GetBodyKey, m.SigningKey, OWN_KEY_READ._replace(login=True)),
     0x6B: _client(m.Protect, m.Done, KEY_CHANGE),
     0x2B: _client(m.RequireEncryption, m.Done, ADMIN_CHANGE),
     0x6D: _client(m.GetSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
@@ -408,6 +428,9 @@ ANSWERS: dict[int, type[Any]] = {
     0x1D1: m.ReplicaPlace,
     0x1E0: m.Subscriptions,
     0x1E1: m.Backlog,
+    0x1F0: m.GroupPage,
+    0x1F1: m.Decision,
+    0x1F2: m.AuditPage,
     0x260: m.ImportNotePage,
 }
 
@@ -445,6 +468,11 @@ def for_level(answer: object, level: int) -> object:
     return at_level(_CODECS[_CODES[type(answer)]].layout, answer, max(level, 4))
 
 
+def for_server(request: object, level: int) -> object:
+    """A server of 0.4.0 would refuse a request that comes with facts, and has no condition that needs them."""
+    return evolve(request, facts=None) if level < 7 and isinstance(request, m.AsUser) else request
+
+
 def decode(code: int, body: bytes) -> Any:
     """The message of ``code``.  Raises UnknownRequest for a code that is not in the table, BadRequest for bytes
     that are not exactly one such message."""
@@ -473,13 +501,13 @@ def code_within(wrapped: m.AsUser) -> int:
     return wrapped.code or int.from_bytes(b"".join(wrapped.pieces)[:2])
 
 
-def wrap(key: int | None, request: object, token: bytes = b"") -> m.AsUser:
+def wrap(key: int | None, request: object, token: bytes = b"", facts: m.Facts | None = None) -> m.AsUser:
     """The request in the name of a key's user.  Raises BadRequest."""
     code, data = code_of(type(request)), encode(request)
     if code > 0xFF:
         code, data = 0, code.to_bytes(2) + data
     pieces = tuple(data[start : start + PIECE_LENGTH] for start in range(0, len(data), PIECE_LENGTH))
-    return m.AsUser(key, code, pieces, token)
+    return m.AsUser(key, code, pieces, token, facts)
 
 
 def unwrap(wrapped: m.AsUser) -> object:

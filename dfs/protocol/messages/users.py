@@ -14,6 +14,7 @@ from dfs.protocol.messages.permits import (
     MAX_ATTACHED,
     MAX_CLAIM_RULES,
     MAX_PERMITS,
+    Layer,
     NamedPolicy,
     Origin,
     Permit,
@@ -27,6 +28,10 @@ MAX_RULE_BYTES = 8192  # of the prefixes of one user
 MAX_KEYS = 100  # of one user
 FORMER_MAX_KEYS = 8  # below level 6
 MAX_ACCOUNTS = 50  # on one page
+MAX_GROUPS = 500
+MAX_OF_GROUPS = MAX_CLAIM_RULES - MAX_ATTACHED  # policies that one user gets from groups
+GROUP_PAGE = 8
+MAX_HEADER = 512  # bytes of a header that a condition sees
 MAX_GUESTS = 256
 MAX_CHOSEN = 128  # bytes of an access key, and of a secret, that a user chose
 MAX_SIGNED = 32 << 10  # bytes of a text whose signature metadata checks
@@ -64,7 +69,8 @@ class Rule:
 class User:
     """An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names.
 
-    ``allowed`` and ``denied`` are never stored.  They come from the policies of whoever asks, and of the key."""
+    ``allowed`` and ``denied`` are never stored.  They come from the policies of whoever asks, and of the key, and
+    leave out what patterns and conditions allow.  So the methods may say no where the cluster says yes."""
 
     name: UserName
     rules: Annotated[tuple[Rule, ...], AtMost(MAX_RULES)] = ()
@@ -169,6 +175,59 @@ class Account:
     user: User
     keys: Annotated[tuple[KeyInfo, ...], AtMost(MAX_KEYS)]
     terms: Annotated[UserTerms, Since(6)] = UserTerms()
+    groups: Annotated[tuple[PolicyName, ...], AtMost(MAX_GROUPS), Since(7)] = ()
+
+
+Names = Annotated[tuple[UserName, ...], AtMost(MAX_USERS)]
+Attached = Annotated[tuple[PolicyName, ...], AtMost(MAX_ATTACHED)]
+
+
+@record
+class Group:
+    """Its members have its policies.  No key of a member of a ``disabled`` group works."""
+
+    name: PolicyName
+    members: Names = ()
+    policies: Attached = ()
+    disabled: bool = False
+    origin: Origin = ""
+
+
+@record
+class ChangeGroup:
+    """Add and drop members and policies.  ``disabled`` None changes nothing.  The group gets this ``origin``."""
+
+    operation: Operation
+    name: PolicyName
+    add: Names = ()
+    drop: Names = ()
+    attach: Attached = ()
+    detach: Attached = ()
+    disabled: bool | None = None
+    origin: Origin = ""
+    may_create: bool = False
+
+
+@record
+class RemoveGroup:
+    """Remove a group.  It must have no members, since they might lose a denial."""
+
+    operation: Operation
+    name: PolicyName
+
+
+@record
+class ListGroups:
+    """List the groups whose names sort after ``after``."""
+
+    after: PolicyName
+
+
+@record
+class GroupPage:
+    """A page of groups, sorted by name.  An empty page is the end."""
+
+    groups: Annotated[tuple[Group, ...], AtMost(GROUP_PAGE)]
 
 
 @record
@@ -181,13 +240,15 @@ class Access:
     user: User
     protected: bool
     at_rest: Annotated[bool, Since(5)] = False  # every chunk server's disk is encrypted; see RequireEncryption
+    layers: Annotated[tuple[Layer, ...], AtMost(3), Since(7)] = ()  # for dfs.protocol.rights.judge
 
 
 @record
 class ListUsers:
-    """List the users whose names sort after ``after``."""
+    """List the users whose names sort after ``after``; with ``only`` just that one."""
 
     after: UserName
+    only: Annotated[UserName, Since(7)] = ""
 
 
 @record
@@ -251,12 +312,14 @@ class ChangeKey:
 
 @record
 class RevokeKeys:
-    """End one key of a user, or with None all; ``remove`` ends the user too."""
+    """End one key of a user, or with None all; ``remove`` ends the user too.  The guard sets ``by_user`` unless an
+    admin asks."""
 
     operation: Operation
     name: UserName
     key: U64 | None
     remove: bool
+    by_user: Annotated[bool, Since(7)] = False
 
 
 @record
@@ -352,6 +415,17 @@ class SignatureChecked:
 
 
 @record
+class Facts:
+    """What conditions and the audit log know of a request.  ``access_key`` is as the client wrote it."""
+
+    address: Word = ""
+    is_secure: bool = False
+    access_key: AccessKey = ""
+    referer: Annotated[str, Text(MAX_HEADER)] = ""
+    user_agent: Annotated[str, Text(MAX_HEADER)] = ""
+
+
+@record
 class AsUser:
     """A gateway asks in the name of a key's user, or with None of a guest: the request of ``code``, whose bytes are
     the joined ``pieces``.  The answer is that request's.
@@ -363,3 +437,4 @@ class AsUser:
     code: U8
     pieces: Annotated[tuple[Annotated[bytes, Blob(PIECE_LENGTH)], ...], AtMost(16)]
     token: Annotated[SessionToken, Since(6)] = b""
+    facts: Annotated[Facts | None, Since(7)] = None

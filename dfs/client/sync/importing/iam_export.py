@@ -11,26 +11,26 @@ from attrs import field, frozen
 from dfs.client.iam.fields import Fields
 from dfs.client.iam.policies import nearest_policy
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.messages import KeySettings, KeyTerms, NamedPolicy
+from dfs.protocol.messages import Group, KeySettings, KeyTerms, NamedPolicy
 
 MAX_ARCHIVE = 8 << 20
 MAX_MEMBER = 8 << 20  # bytes of one unpacked file
 MAX_ENTRIES = 10_000  # of one file
-MAX_ATTACHMENTS = 1_000_000  # of the groups' policies to their members
+MAX_MEMBERSHIPS = 1_000_000
 FILES = ("policies", "users", "groups", "svcaccts", "user_mappings", "group_mappings")
 _ENABLED = ("enabled", "on")
 
 
 @frozen
 class SourceUser:
-    """A user of the source.  ``policies`` include those of the user's enabled groups.  MinIO refuses every member
-    of a disabled group, so those are ``disabled``.
-    """
+    """A user of the source.  ``is_shut_out``: one of the ``groups`` is disabled."""
 
     name: str
     secret: str = field(repr=False)
     disabled: bool
     policies: tuple[str, ...]
+    groups: tuple[str, ...]
+    is_shut_out: bool
 
 
 @frozen
@@ -44,12 +44,13 @@ class ServiceAccount:
 @frozen
 class IamExport:
     """
-    The policies, users and service accounts that MinIO exports.  ``gaps`` has the name of a policy, or "" for that of a
-    key, with a sentence on what it has lost.
+    The policies, users, groups and service accounts that MinIO exports.  ``gaps`` has the name of a policy, or "" for
+    that of a key, with a sentence on what it has lost.
     """
 
     policies: tuple[NamedPolicy, ...]
     users: tuple[SourceUser, ...]
+    groups: tuple[Group, ...]
     service_accounts: tuple[ServiceAccount, ...]
     gaps: tuple[tuple[str, str], ...]
 
@@ -70,7 +71,8 @@ def read_export(archive: bytes) -> IamExport:
         account, lost = _service_account(name, files["svcaccts"].inner(name))
         accounts.append(account)
         gaps += [("", f"the policy of the key {name!r}, {sentence}") for sentence in lost]
-    return IamExport(tuple(policies), _users(files), tuple(accounts), tuple(gaps))
+    groups = _groups(files)
+    return IamExport(tuple(policies), _users(files, groups), groups, tuple(accounts), tuple(gaps))
 
 
 def _unpack(archive: bytes) -> dict[str, Fields]:
@@ -93,26 +95,31 @@ def _member(archive: zipfile.ZipFile, name: str) -> Fields:
     return fields
 
 
-def _users(files: dict[str, Fields]) -> tuple[SourceUser, ...]:
-    def mapped(file: str, name: str) -> set[str]:
-        return {each.strip() for each in files[file].inner(name).text("policy").split(",")} - {""}
+def _mapped(mappings: Fields, name: str) -> tuple[str, ...]:
+    return tuple(sorted({each.strip() for each in mappings.inner(name).text("policy").split(",")} - {""}))
 
-    attached, count = {name: mapped("user_mappings", name) for name in files["users"].names()}, 0
-    refused = {name for name in attached if files["users"].inner(name).text("status") not in _ENABLED}
+
+def _groups(files: dict[str, Fields]) -> tuple[Group, ...]:
+    found = []
     for name in files["groups"].names():
-        group, policies = files["groups"].inner(name), mapped("group_mappings", name)
-        members = attached.keys() & set(group.texts("members"))
-        if group.text("status") not in _ENABLED:
-            refused |= members
-            continue
-        if (count := count + len(members) * len(policies)) > MAX_ATTACHMENTS:
-            raise BadRequest(f"the groups may give their members at most {MAX_ATTACHMENTS} policies in all")
-        for member in members:
-            attached[member] |= policies
-    return tuple(
-        SourceUser(name, files["users"].inner(name).text("secretKey"), name in refused, tuple(sorted(policies)))
-        for name, policies in attached.items()
-    )
+        group, policies = files["groups"].inner(name), _mapped(files["group_mappings"], name)
+        found.append(Group(name, tuple({*group.texts("members")}), policies, group.text("status") not in _ENABLED))
+    if sum(len(group.members) for group in found) > MAX_MEMBERSHIPS:
+        raise BadRequest(f"the groups may have at most {MAX_MEMBERSHIPS} members in all")
+    return tuple(found)
+
+
+def _users(files: dict[str, Fields], groups: tuple[Group, ...]) -> tuple[SourceUser, ...]:
+    of_users: dict[str, list[Group]] = {name: [] for name in files["users"].names()}
+    for group in groups:
+        for member in of_users.keys() & group.members:
+            of_users[member].append(group)
+    found = []
+    for name, own in of_users.items():
+        fields, policies = files["users"].inner(name), _mapped(files["user_mappings"], name)
+        terms = fields.text("status") not in _ENABLED, policies, tuple(group.name for group in own)
+        found.append(SourceUser(name, fields.text("secretKey"), *terms, any(group.disabled for group in own)))
+    return tuple(found)
 
 
 def _service_account(name: str, fields: Fields) -> tuple[ServiceAccount, tuple[str, ...]]:

@@ -29,6 +29,7 @@ from dfs.client.sync.importing.listing import MODES, BadAnswer, parse_xml
 from dfs.protocol.messages import EventRule, ExpiryRule, FolderSettings, Locking, Rule, Versioning
 from dfs.protocol.messages.events import MAX_EVENT_RULES
 from dfs.protocol.messages.folders import MAX_RULES
+from dfs.protocol.messages.permits import Statement
 from dfs.protocol.messages.public import PublicPolicy, merged
 from dfs.runtime.units import format_size
 
@@ -167,27 +168,34 @@ class LifecycleSetting(Setting[tuple[ExpiryRule, ...]]):
         return count(len(value), "rule")
 
 
-class PolicySetting(Setting[tuple[Rule, ...]]):
-    """The bucket policy.  Only the rules are kept, because MinIO sends the text in another order each time."""
+Granted = tuple[Rule | Statement, ...]
+
+
+class PolicySetting(Setting[Granted]):
+    """The bucket policy.  Its text is not kept, because MinIO sends it in another order each time."""
 
     name, is_harmful = "policy", True
 
-    async def there(self) -> tuple[Rule, ...] | None:
+    async def there(self) -> Granted | None:
         if not (text := await self._get({"policy": ""})):
             return None
         policy, omissions = nearest_public(text, self.bucket.name)
         for sentence in omissions:
             self.left_out(f"of its policy, {sentence}")
-        return merged(policy.rules) or None
+        return policy.statements or merged(policy.rules) or None
 
-    async def here(self) -> tuple[Rule, ...] | None:
-        return merged((await self._settings()).public.policy.rules) or None
+    async def here(self) -> Granted | None:
+        policy = (await self._settings()).public.policy
+        return policy.statements or merged(policy.rules) or None
 
-    async def set(self, value: tuple[Rule, ...] | None) -> None:
-        await self.client.users.set_public_policy(self.folder, PublicPolicy(value or ()))
+    async def set(self, value: Granted | None) -> None:
+        rules = tuple(each for each in value or () if isinstance(each, Rule))
+        statements = tuple(each for each in value or () if isinstance(each, Statement))
+        await self.client.users.set_public_policy(self.folder, PublicPolicy(rules, statements=statements))
 
-    def describe(self, value: tuple[Rule, ...]) -> str:
-        return f"anyone has the rights {' '.join(map(show_rule, value))}"
+    def describe(self, value: Granted) -> str:
+        rules = [show_rule(each) for each in value if isinstance(each, Rule)]
+        return f"anyone has the rights {' '.join(rules)}" if rules else count(len(value), "statement")
 
 
 class QuotaSetting(Setting[int]):

@@ -1,10 +1,11 @@
-"""Brings the users, service accounts and policies of MinIO's export.
+"""Brings the users, groups, service accounts and policies of MinIO's export.
 
 What an import creates carries its origin, and a later one changes only that.  A change by an admin clears the
-origin.  Each step is one command, and policies come before their users, so an interrupted run widens nothing.
+origin.  Each step is one command, and policies come before their groups, and those before their users, so an
+interrupted run widens nothing.
 
-The cluster also keeps a note on each user and key: a digest of what the source had at the last import.  It outlives
-them.  So what was changed or removed here stays so, unless the source has ended it since: then it is disabled.
+The cluster also keeps a note on each user, group and key: a digest of what the source had at the last import.  It
+outlives them.  So what was changed or removed here stays so, unless the source has ended it since: then it is disabled.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from attrs import evolve, frozen
 from dfs.client.base import BaseClient
 from dfs.client.sync.importing.iam_export import MAX_ARCHIVE, IamExport, ServiceAccount, SourceUser, read_export
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.messages import Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, NamedPolicy, UserTerms
+from dfs.protocol.messages import Account, ChosenKey, Group, KeyInfo, KeySettings, KeyTerms, NamedPolicy, UserTerms
 from dfs.protocol.messages.permits import BUILT_IN, MAX_ATTACHED, is_policy_name
 from dfs.protocol.messages.users import ADMIN, is_user_name
 from dfs.protocol.security.logins import check_chosen
@@ -34,8 +35,8 @@ ENDED = "ended"  # the note on what the source has disabled or removed
 @frozen
 class UsersReport:
     """Sentences on what was done or is planned, on what dfs cannot keep, and on what the cluster refused.
-    ``conflicts`` were changed on both sides, and are told once.  ``unchanged`` counts users, service accounts
-    and policies."""
+    ``conflicts`` were changed on both sides, and are told once.  ``unchanged`` counts users, groups, service
+    accounts and policies."""
 
     changed: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
@@ -58,14 +59,14 @@ async def import_users(
     runtime = fs._context.runtime
     export = await runtime.threads.run(read_export, archive)
     notes = await fs.users.import_notes(f"rights {origin}/")
-    run = _Run(fs, await fs.users.list(), await fs.users.policies(), notes, origin, dry_run)
+    run = _Run(fs, await fs.users.list(), await fs.users.groups(), await fs.users.policies(), notes, origin, dry_run)
     return await run.bring(export, root, int(runtime.wall_time() * 1000))
 
 
 class _Run:
     def __init__(
-        self, fs: BaseClient, accounts: list[Account], policies: list[NamedPolicy], notes: dict[str, str], origin: str,
-        dry_run: bool,
+        self, fs: BaseClient, accounts: list[Account], groups: list[Group], policies: list[NamedPolicy],
+        notes: dict[str, str], origin: str, dry_run: bool,
     ) -> None:  # fmt: skip
         self._users, self._origin, self._dry_run = fs.users, origin, dry_run
         self._accounts = {account.user.name: account for account in accounts}
@@ -75,6 +76,9 @@ class _Run:
             name for each in accounts if each.terms.origin != origin for name in each.terms.policies
         }
         self._used_by_others |= {key.terms.policy for each in accounts for key in each.keys}
+        self._used_by_others |= {name for each in groups if each.origin != origin for name in each.policies}
+        self._groups = {group.name: group for group in groups}
+        self._of_source: dict[str, str | None] = {}  # the names of groups here, by those there; None if one is missing
         self._brought: dict[str, NamedPolicy | None] = {}  # by the name at the source; None if it failed
         self._changed: list[str] = []
         self._left_out: list[str] = []
@@ -84,11 +88,14 @@ class _Run:
 
     async def bring(self, export: IamExport, root: str, now_ms: int) -> UsersReport:
         unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
+        unused -= {name for group in export.groups for name in group.policies}
         self._left_out += [sentence for name, sentence in export.gaps if name not in unused]
         self._brought = dict.fromkeys(policy.name for policy in export.policies)
         for policy in export.policies:
             if policy.name not in unused:
                 await self._policy(policy)
+        for group in export.groups:
+            self._of_source[group.name] = await self._group(group)
         names = {user.name for user in export.users}
         owners = {root: ADMIN.name} if root and root not in names else {}
         owners |= {user.name: user.name for user in export.users if await self._user(user)}
@@ -131,9 +138,9 @@ class _Run:
             if not self._dry_run:
                 await change()
         except (BadRequest, FileExists, FileNotFound, PreconditionFailed) as error:
-            self._failed.append(f"cannot {sentence}: {error.message}")
+            self._failed.append(f"cannot {sentence or 'change a user'}: {error.message}")
             return False
-        self._changed.append(sentence)
+        self._changed += [sentence] * bool(sentence)
         return True
 
     async def _policy(self, policy: NamedPolicy) -> None:
@@ -169,15 +176,15 @@ class _Run:
         pattern = rf"{re.escape(_other_name(name))}(-\d+)?"
         return next((each for each in own if each == name or re.fullmatch(pattern, each)), None)
 
-    def _attached(self, user: SourceUser, present: tuple[str, ...]) -> tuple[str, ...]:
-        """A user never gets what one policy allows without what another denies."""
+    def _attached(self, user: SourceUser | Group, present: tuple[str, ...]) -> tuple[str, ...] | None:
+        """None if a policy cannot be attached.  Nobody gets what one policy allows without what another denies."""
         found = []
         for name in user.policies:
             if name not in self._brought:
                 self._left_out.append(f"the policy {name!r} of {user.name}, which the source does not have either")
             elif (policy := self._brought[name]) is None:
                 self._failed.append(f"{user.name} gets no rights, because the policy {name!r} is missing")
-                return ()
+                return None
             elif policy.name not in present and (own := self._as_set_here(name, present)):
                 self._left_out.append(
                     f"the policy {policy.name} for {user.name}, who keeps {own} as it was set in dfs"
@@ -190,16 +197,61 @@ class _Run:
             kept = 0 if beyond[0].denied or beyond[0].denies_admin else MAX_ATTACHED
             names, found = ", ".join(each.name for each in found[kept:]), found[:kept]
             self._left_out.append(f"the policies {names} of {user.name}, who may have {MAX_ATTACHED}; merge some")
+            if not kept:
+                return None
         return tuple(sorted({policy.name for policy in found}))
+
+    async def _group(self, group: Group) -> str | None:
+        """Bring a group without its members.  Returns its name here, or None if it is not there."""
+        name = group.name if is_policy_name(group.name) else _other_name(group.name)
+        if name in self._groups and self._groups[name].origin != self._origin and f"group {name}" not in self._notes:
+            name = _other_name(name)
+        present, state = self._groups.get(name), ENDED if group.disabled else _digest(self._origin, group.policies)
+        if f"group {name}" in self._notes and (present is None or present.origin != self._origin):
+            disable = partial(self._users.change_group, name, disabled=True)
+            await self._keep(f"group {name}", state, disable if present and not present.disabled else None)
+            return name if present else None
+        if (present and present.origin != self._origin) or name in self._of_source.values():
+            self._left_out.append(f"the group {group.name!r}, because dfs has another group called {name}")
+            return None
+        if (policies := self._attached(group, present.policies if present else ())) is None:
+            return None
+        wanted = Group(name, present.members if present else (), policies, group.disabled, self._origin)
+        detach = {*(present.policies if present else ())}.difference(policies)
+        change = partial(self._users.change_group, name, attach=policies, detach=detach, disabled=group.disabled)
+        what = f"{'change' if present else 'add'} the group {name} ({_shown(group.disabled, policies)})"
+        self._unchanged += wanted == present
+        if wanted != present and not await self._do(what, partial(change, create=True, origin=self._origin)):
+            return None
+        self._groups[name] = wanted
+        await self._note(f"group {name}", state)
+        return name
+
+    async def _join(self, user: SourceUser, is_joining: bool) -> bool:
+        """Put a user into the source's groups, or take the user out of its other ones."""
+        for there, name in self._of_source.items():
+            group = self._groups.get(name or "")
+            if (there in user.groups) != is_joining or bool(group and user.name in group.members) == is_joining:
+                continue
+            if group is None:
+                self._failed.append(f"{user.name} gets no rights, because the group {there!r} is missing")
+                return False
+            add, drop = [user.name] * is_joining, [user.name] * (not is_joining)
+            change = partial(self._users.change_group, group.name, add=add, drop=drop, origin=group.origin)
+            sentence = f"put {user.name} into" if is_joining else f"take {user.name} out of"
+            if not await self._do(f"{sentence} the group {group.name}", change):
+                return False
+        return True
 
     async def _user(self, user: SourceUser) -> bool:
         """Whether the user now has the rights of the source, and so may get its service accounts."""
         account = self._accounts.get(user.name)
-        state = ENDED if user.disabled else _digest(self._origin, user.secret, user.policies)
+        is_ended = user.disabled or user.is_shut_out
+        state = ENDED if is_ended else _digest(self._origin, user.secret, user.policies, user.groups)
         if f"user {user.name}" in self._notes and (account is None or account.terms.origin != self._origin):
             await self._keep_user(user.name, state)
             return False
-        is_here = await self._follow_user(user, account)
+        is_here = await self._follow_user(user, account, is_ended or state != self._notes.get(f"user {user.name}"))
         if is_here or await self._was_added_here(user.name, user.secret, user.name if account else None):
             await self._note(f"user {user.name}", state)
         return is_here
@@ -212,7 +264,8 @@ class _Run:
         is_own = self._origin != key.terms.origin or self._origin != self._accounts[holder].terms.origin
         return is_own and await self._users.has_secret(access_key, secret)
 
-    async def _follow_user(self, user: SourceUser, account: Account | None) -> bool:
+    async def _follow_user(self, user: SourceUser, account: Account | None, is_changed: bool) -> bool:
+        """:param is_changed: at the source.  Otherwise the user stays in the groups that an admin has chosen here."""
         name = user.name
         if not is_user_name(name) or (account is not None and account.terms.origin != self._origin):
             reason = "dfs has its own user of that name, or an admin changed it" if account else "dfs has no such names"
@@ -220,16 +273,23 @@ class _Run:
             return False
         if account is None and not self._is_free(name, name, user.secret):
             return False
-        terms = UserTerms(self._attached(user, account.terms.policies if account else ()), user.disabled, self._origin)
-        what = f"the user {name} ({'disabled; ' * user.disabled}policies: {', '.join(terms.policies) or 'none'})"
+        found = self._attached(user, account.terms.policies if account else ())
+        policies, is_off = found or (), user.disabled or (found is None and bool(user.groups))
+        terms, users = UserTerms(policies, is_off, self._origin), self._users
+        what, former = f"the user {name} ({_shown(is_off, policies)})", account.terms if account else terms
         if account is None:
-            add = partial(self._users.add, name, policies=terms.policies, disabled=user.disabled, origin=self._origin)
-            return await self._do(f"add {what}", partial(add, s3_keys=(name, user.secret)))
-        is_same = account.terms == terms
-        if not (
-            is_same or await self._do(f"change {what}", partial(self._users.set_terms, name, terms, account.terms))
-        ):
+            former = evolve(terms, disabled=True) if user.groups else terms  # until their denials hold
+            add = partial(users.add, name, policies=policies, disabled=former.disabled, origin=self._origin)
+            if not await self._do(f"add {what}", partial(add, s3_keys=(name, user.secret))):
+                return False
+        has_groups = not is_changed or await self._join(user, True)
+        terms = terms if has_groups else evolve(terms, disabled=True)
+        is_same, change = former == terms, partial(users.set_terms, name, terms, former)
+        sentence = f"change {what}" if account and has_groups else ""
+        if not (is_same or await self._do(sentence, change)) or not has_groups:
             return False
+        if account is None or (is_changed and not await self._join(user, False)):
+            return account is None
         has_key = await self._key(name, name, user.secret, KeySettings(KeyTerms()))
         self._unchanged += is_same and has_key
         return True
@@ -303,10 +363,19 @@ class _Run:
             elif kind == "key" and name not in service_accounts:
                 if name not in self._keys or self._keys[name][1].terms.origin != self._origin:
                     await self._keep_key(name, ENDED)
+        for name, group in self._groups.items():
+            if group.origin == self._origin and name not in self._of_source.values() and not self._failed:
+                await self._do(f"remove the group {name}, {gone}", partial(self._remove_group, group))
         needed = self._used_by_others | {policy.name for policy in self._brought.values() if policy}
         for name, policy in self._policies.items():
             if policy.origin == self._origin and name not in needed and not self._failed:
                 await self._do(f"remove the policy {name}, {gone}", partial(self._users.remove_policy, name))
+
+    async def _remove_group(self, group: Group) -> None:
+        members = (await self._users.group(group.name)).members
+        await self._users.change_group(group.name, drop=members, origin=self._origin)
+        await self._users.remove_group(group.name)
+        await self._users.set_import_note(f"rights {self._origin}/group {group.name}", "")
 
     async def _disable(self, owner: str, key: KeyInfo) -> None:
         settings = await self._users.key_settings(key)
@@ -314,8 +383,12 @@ class _Run:
         await self._users.change_key(owner, key, evolve(settings, terms=terms))
 
 
+def _shown(disabled: bool, policies: tuple[str, ...]) -> str:
+    return f"{'disabled; ' * disabled}policies: {', '.join(policies) or 'none'}"
+
+
 def _other_name(name: str) -> str:
-    """For a policy whose name is taken or not allowed here."""
+    """For a policy or a group whose name is taken or not allowed here."""
     return "".join(each if each.isascii() and is_policy_name(each) else "-" for each in name[:100]) + "-imported"
 
 

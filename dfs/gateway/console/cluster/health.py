@@ -25,7 +25,8 @@ from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable
-from dfs.protocol.messages import NodeChange, Overview, Right, User
+from dfs.protocol.messages import NodeChange, Overview, Right
+from dfs.protocol.rights.judge import Principal
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
 
@@ -93,7 +94,7 @@ class SafetyPage:
                 document["events"] = await within(self._services, WAIT, self._events(signer, self._health))
         return document
 
-    def _shown_to(self, user: User, health: Health) -> Document:
+    def _shown_to(self, user: Principal, health: Health) -> Document:
         return {
             "stale": self._is_stale,
             "verdict": verdict_document(health, user.admin),

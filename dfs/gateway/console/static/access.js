@@ -1,12 +1,12 @@
-// The page of admins: users with their rights and keys, policies, buckets with their quotas.
+// The page of admins: users with their rights and keys, groups, policies, buckets with their quotas.
 
 import { newFolder } from "./actions.js";
 import { get, post } from "./api.js";
-import { keyDialog } from "./keys.js";
+import { keyDialog, keyRows, newKey } from "./keys.js";
 import { folderLink, settingsLink } from "./links.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import {
-  button, cells, choice, date, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
+  button, cells, choice, dialog, field, fill, h, meter, named, prose, size, table, tag, toast,
 } from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
@@ -20,7 +20,8 @@ export async function accessPage(element) {
 
 async function load() {
   const rules = await publicRules(), exposed = publicLines(rules, "", load);
-  const { users, policies, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
+  const { users, groups, policies, buckets, more } = await get("access");
+  const focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
   const open = (name) => {
     current = name;
@@ -32,7 +33,11 @@ async function load() {
       table(["Name", "May use"], users.map((each) => h(each === user ? "tr.chosen" : "tr", {}, cells(
         [button(each.name, () => open(each.name), "bare"), each.disabled && tag("disabled")],
         role(each) || [each.rules.map((rule) => h("div", {}, place(rule))),
-          each.policies.map((policy) => h("div", {}, `policy ${policy}`))])))),
+          each.policies.map((policy) => h("div", {}, `policy ${policy}`)),
+          each.groups.map((group) => h("div", {}, `group ${group}`))])))),
+      h("div.row", {}, h("h2", {}, "Groups"), button("New group", newGroup)),
+      groups.length ? table(["Name", "Members", "Policies"], groups.map((each) => groupRow(each, users, policies)))
+        : h("p.soft", {}, "There are none yet."),
       h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
       buckets.length ? table(["Name", "Stored", "Quota"], buckets.map((each) => bucketRow(each, rules)))
         : h("p.soft", {}, "There are none yet."),
@@ -78,6 +83,28 @@ function policyRow(policy) {
     rights.length ? rights.map((line) => h("div", {}, line.replaceAll(",", ", "))) : "no files"));
 }
 
+function newGroup() {
+  dialog("New group", field("Name", { name: "name", required: true }),
+    "Create", ({ name }) => change("group", { name: name.trim(), step: "create", word: "" }));
+}
+
+function groupRow({ name, members, policies: own, disabled }, users, policies) {
+  const step = (step, word = "") => change("group", { name, step, word });
+  const list = (kind, present, all, add, drop) => {
+    const others = all.filter((each) => !present.includes(each)).map((each) => [each, each]);
+    const choose = () => dialog(`Add a ${kind} to ${name}`,
+      choice(`Which ${kind}`, "word", [["", "choose one"], ...others]), "Add", ({ word }) => word && step(add, word));
+    return [present.map((word) => h("div", {}, word, " ", button("Take out", () => step(drop, word), "bare"))),
+      button(`Add a ${kind}`, choose, "bare")];
+  };
+  return h("tr", {}, cells(
+    [h("div", {}, name, " ", disabled && tag("disabled: its members are shut out")),
+      button(disabled ? "Enable" : "Disable", () => step(disabled ? "enable" : "disable"), "bare"),
+      !members.length && button("Delete", () => step("remove"), "bare")],
+    list("member", members, users.map((each) => each.name).filter((each) => each !== "admin"), "add", "drop"),
+    list("policy", own, policies.map((each) => each.name), "attach", "detach")));
+}
+
 function editPolicy(policy) {
   const text = policy ? JSON.stringify(JSON.parse(policy.text), null, 1) : "";
   dialog(policy ? `The policy ${policy.name}` : "New policy", [
@@ -99,11 +126,6 @@ function attached({ name, policies: own }, policies) {
   ];
 }
 
-const keyNotes = ({ label, policy, disabled, at, until }) => [
-  label, disabled && "disabled", policy && `within ${policy.includes(" ") ? "its own policy" : policy}`,
-  until ? `ends ${date(until)}` : `made ${date(at)}`,
-].filter(Boolean).join(", ");
-
 function userDetails(user, policies) {
   const { name } = user;
   // One right at a time, so that a page that is out of date gives back nothing that another admin took away.
@@ -117,18 +139,14 @@ function userDetails(user, policies) {
   });
   const addRule = () => dialog(`Let ${name} use more`, ruleFields(), "Allow",
     (values) => change("rights", { name, ...ruleOf(values), on: true }));
-  const end = (verb, what, action, body) => () => dialog(`${verb} ${what}?`,
+  const remove = () => dialog(`Remove ${name}?`,
     h("p", {}, "Programs and links that use it stop working within seconds. Files stay."),
-      verb, () => change(action, body));
-  const toggle = ({ key = "", disabled }) =>
-    button(disabled ? "Enable" : "Disable", () => change("enable", { name, key, on: disabled }), "bare");
-  const keyRow = ({ key, chosen, ...terms }) => h("div.row", {}, h("code", {}, chosen || key),
-    h("small.grow", {}, keyNotes(terms)), toggle({ key, ...terms }),
-    button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"));
+    "Remove", () => change("remove-user", { name }));
+  const toggle = () => change("enable", { name, key: "", on: user.disabled });
   return h("section.stack", {},
     h("div.row.selection", {}, h("h2", {}, name),
-      name !== "admin" && toggle(user),
-      name !== "admin" && button("Remove", end("Remove", name, "remove-user", { name }), "bare")),
+      name !== "admin" && button(user.disabled ? "Enable" : "Disable", toggle, "bare"),
+      name !== "admin" && button("Remove", remove, "bare")),
     role(user) ? h("p.soft", {}, `May do ${role(user)}.`) : [
       table(["In", ...Object.keys(RIGHTS)], user.rules.map((rule) => h("tr", {},
         cells(place(rule), ...Object.entries(RIGHTS).map(([word, bit]) => tick(rule, word, bit))))), "rights"),
@@ -138,10 +156,10 @@ function userDetails(user, policies) {
     h("h3", {}, "Keys"),
     name === "admin" &&
       h("p.soft", {}, prose("Its first key comes from the cluster key. `dfs login --s3` prints it.")),
-    user.keys.map(keyRow),
+    keyRows(user, load),
     user.keys.length > 0 && h("p.soft", {}, "dfs does not record when a key was last used. ",
       "The audit log shows which key made each change."),
-    h("p", {}, button("Add a key", async () => showKey(name, await post("key", { name })), "bare")));
+    h("p", {}, button("Add a key", () => newKey(name, load), "bare")));
 }
 
 function newUser() {

@@ -6,7 +6,7 @@ import { deletedPage } from "./deleted.js";
 import { filesPage } from "./files.js";
 import { growthPage } from "./growth.js";
 import { watchHealth } from "./health.js";
-import { temporaryKeys } from "./keys.js";
+import { keysPage } from "./keys.js";
 import { notificationsPage } from "./notifications.js";
 import { safetyPage } from "./safety.js";
 import { settingsPage } from "./settings.js";
@@ -20,6 +20,7 @@ const PAGES = new Map([
   ["deleted", ["Deleted", deletedPage]],
   ["growth", ["Growth", growthPage]],
   ["access", ["Access", accessPage]],
+  ["keys", ["Keys", keysPage, "keys"]],  // its link stands beside the user's name
   ["notifications", ["Notifications", notificationsPage]],
 ]);
 const FOR_ADMINS = ["access", "notifications"];
@@ -49,7 +50,7 @@ async function route() {
 
 function enter(answer) {
   Object.assign(session, answer);
-  fill($("user"), session.name, " · ", button("Keys", temporaryKeys, "bare"), " · ",
+  fill($("user"), session.name, " · ", button("Keys", () => location.assign("#/keys"), "bare"), " · ",
     button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
   watchHealth();
   route();

@@ -94,6 +94,7 @@ class SignOnTests(BrowserCase):
         self.page.locator("[type=file]").first.set_input_files({"name": "cat", "mimeType": "a/b", "buffer": b"purr"})
         self.sees("main table", "cat")
         self.press("Keys")
+        self.press("Temporary keys")
         self.press("Make keys")
         self.sees("dialog code", "AWS_SESSION_TOKEN")
         self.look("temporary-keys")

@@ -1,14 +1,19 @@
 """The actions of policies that the cluster cannot tell apart, because they are views of one record.
 
 The gateway reads the record of a bucket with its own rights, and that of an object for a key without GetObject.  It
-shows only the part that the action names.  The cluster still checks each change.
+shows only the part that the action names.  It asks the same judge as the cluster, which still checks each
+change.
 """
 
 from __future__ import annotations
 
-from dfs.gateway.s3.errors import S3Error
-from dfs.protocol.messages import Action, Right, User
+from dfs.client.s3_metadata import properties_of, tags_of
+from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.permits import ON_OBJECTS
+from dfs.protocol.messages.rights import Below, Named, Tagged, name_of
+from dfs.protocol.patterns import overlap
+from dfs.protocol.rights.judge import Principal
 
 OF_OPERATIONS = {
     "GetObjectTagging": Action.GET_TAGS,
@@ -51,27 +56,31 @@ OF_OPERATIONS = {
 _OF_VERSIONS = OF_OPERATIONS | {"GetObjectAttributes": Action.GET_VERSION_ATTRIBUTES}
 
 
-def reaches(user: User, actions: int, folder: str) -> bool:
+def _has_rule(user: Principal, folder: str) -> bool:
+    return any(overlap(rule.prefix, folder) for rule in user.user.rules)
+
+
+def reaches(user: Principal, actions: int, folder: str) -> bool:
     """Whether the user has a rule somewhere in the folder, or one of these actions."""
-    if any(folder.startswith(rule.prefix) or rule.prefix.startswith(folder) for rule in user.rules):
-        return True
-    places = [folder, *(each.prefix for each in user.allowed if each.prefix.startswith(folder))]
-    return any(user.actions(place) & actions for place in places)
+    return _has_rule(user, folder) or user.allows(int(actions), Below(folder))
 
 
-def may_see_tags(user: User, name: str) -> bool:
-    has_rule = any(name.startswith(rule.prefix) and rule.rights & Right.READ for rule in user.rules)
-    return user.admin or bool(user.actions(name) & Action.GET_TAGS) or (has_rule and user.may(Right.READ, name))
+def tagged(info: FileInfo) -> Tagged:
+    return Tagged(info.name, tuple(tags_of(properties_of(info))))
 
 
-def check(user: User, operation: str, name: str, of_version: bool) -> bool:
-    """Whether policies allow the operation, but not GetObject.
+def may_see_tags(user: Principal, file: Tagged) -> bool:
+    """In a listing, a rule shows them only with the right to read."""
+    return user.allows(Action.GET_TAGS.value, file) and (user.has_policies or user.allows(Action.GET.value, file))
 
-    Raises S3Error where only policies let the user into the bucket, and they lack the operation's action."""
-    if user.admin or not (user.allowed or user.denied):
-        return False
-    if (held := user.actions(name)) & (_OF_VERSIONS if of_version else OF_OPERATIONS)[operation]:
-        return not held & Action.GET
-    if not reaches(user, 0, top_folder(name)):
-        raise S3Error("AccessDenied", f"the policies of {user.name} do not allow {operation} on {name!r}")
-    return False
+
+def action_of(operation: str, of_version: bool) -> int:
+    return (_OF_VERSIONS if of_version else OF_OPERATIONS)[operation].value
+
+
+def may_view(user: Principal, action: int, subject: Named) -> bool:
+    """A rule in the bucket lets the user on to the cluster's own check, and so does having no policy."""
+    folder = top_folder(name_of(subject))
+    if user.allows(action, subject) or (not action & ON_OBJECTS and user.allows(action, folder)):
+        return not user.denies(action & ~ON_OBJECTS, folder)
+    return _has_rule(user, folder) or not user.has_policies

@@ -35,19 +35,36 @@ V4_FIELDS = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signatu
 class Sender:
     """``access_key`` is the id by which the cluster knows the key, also where the user chose another.  For a
     temporary key it is the session token.  ``signature`` and ``signing_key`` serve to check the chunks of a body.
+    ``written`` is the access key as the client wrote it.
     """
 
     access_key: str
     signature: Signature = Signature("", "", "", "", UNSIGNED)
     signing_key: bytes = field(default=b"", repr=False)
+    written: str = ""
 
     @property
     def is_guest(self) -> bool:
         return self.access_key == GUEST_KEY
 
 
-def _without_key(access_key: str, request: Request) -> Sender:
-    return Sender(access_key, Signature("", "", "", "", request.headers.get("x-amz-content-sha256", UNSIGNED)))
+class _Proof:
+    """Around the check of a signature: a wrong one goes to the audit log, and is slowed."""
+
+    def __init__(self, services: Services, request: Request, access_key: str) -> None:
+        self._refusals, self._request, self._access_key = services.refusals, request, access_key
+
+    async def __aenter__(self) -> None:
+        await self._refusals.before_secret(self._request)
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        if isinstance(error, S3Error) and error.code in ("InvalidAccessKeyId", "SignatureDoesNotMatch"):
+            await self._refusals.wrong_secret(self._request, self._access_key, error.code)
+
+
+def _without_key(access_key: str, request: Request, written: str = "") -> Sender:
+    payload = request.headers.get("x-amz-content-sha256", UNSIGNED)
+    return Sender(access_key, Signature("", "", "", "", payload), written=written)
 
 
 async def sender_of(services: Services, request: Request, operation: str, hosted_bucket: str) -> Sender:
@@ -57,20 +74,25 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
     if signature_v2.is_link(request):
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
         access_key = _or_token(services, link.access_key, request.query, request.headers)
-        return _without_key(await _check_v2(services, access_key, link.texts, link.signature), request)
+        async with _Proof(services, request, link.access_key):
+            known = await _check_v2(services, access_key, link.texts, link.signature)
+        return _without_key(known, request, link.access_key)
     if signature_v2.is_in_header(request):
         claim = signature_v2.read_header(request, now, hosted_bucket, external_url)
         access_key = _or_token(services, claim.access_key, request.headers)
-        return _without_key(await _check_v2(services, access_key, claim.texts, claim.signature), request)
+        async with _Proof(services, request, claim.access_key):
+            known = await _check_v2(services, access_key, claim.texts, claim.signature)
+        return _without_key(known, request, claim.access_key)
     if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
         return _without_key(GUEST_KEY, request)
     signature = read_signature(request, now)
-    access_key, key = await _signer(services, signature, request.query, request.headers)
-    verify(request, signature, key, external_url)
+    async with _Proof(services, request, signature.access_key):
+        access_key, key = await _signer(services, signature, request.query, request.headers)
+        verify(request, signature, key, external_url)
     is_unhashed = "x-amz-content-sha256" not in request.headers and "X-Amz-Algorithm" not in request.query
     if is_unhashed and operation in ("PutObject", "UploadPart"):
         signature = evolve(signature, payload=UNSIGNED)  # `curl --aws-sigv4 -T` signs an empty body in its place
-    return Sender(access_key, signature, key)
+    return Sender(access_key, signature, key, signature.access_key)
 
 
 async def sender_to_sts(services: Services, request: Request, body_digest: str) -> Sender:
@@ -81,12 +103,13 @@ async def sender_to_sts(services: Services, request: Request, body_digest: str) 
     if not request.headers.get("authorization"):
         raise S3Error("AccessDenied", "this action must be signed; `dfs login --s3` prints your keys")
     signature = evolve(read_signature(request, services.runtime.wall_time(), "sts"), payload=body_digest)
-    access_key, key = await _signer(services, signature, request.headers)
-    verify(request, signature, key, services.config.external_url)
-    return Sender(access_key, signature, key)
+    async with _Proof(services, request, signature.access_key):
+        access_key, key = await _signer(services, signature, request.headers)
+        verify(request, signature, key, services.config.external_url)
+    return Sender(access_key, signature, key, signature.access_key)
 
 
-async def signer_of_form(services: Services, fields: dict[str, str]) -> Sender:
+async def signer_of_form(services: Services, request: Request, fields: dict[str, str]) -> Sender:
     """A guest where the form has no field of a signature.  Raises S3Error."""
     if not any(name in fields for name in V2_FIELDS + V4_FIELDS):
         return Sender(GUEST_KEY)
@@ -96,11 +119,14 @@ async def signer_of_form(services: Services, fields: dict[str, str]) -> Sender:
     if needed is V2_FIELDS:
         texts = [fields["policy"].encode()]
         access_key = _or_token(services, fields["awsaccesskeyid"], fields)
-        return Sender(await _check_v2(services, access_key, texts, fields["signature"]))
+        async with _Proof(services, request, fields["awsaccesskeyid"]):
+            known = await _check_v2(services, access_key, texts, fields["signature"])
+        return Sender(known, written=fields["awsaccesskeyid"])
     signature = read_form_signature(fields)
-    access_key, key = await _signer(services, signature, fields)
-    verify_form(fields["policy"], signature, key)
-    return Sender(access_key)
+    async with _Proof(services, request, signature.access_key):
+        access_key, key = await _signer(services, signature, fields)
+        verify_form(fields["policy"], signature, key)
+    return Sender(access_key, written=signature.access_key)
 
 
 def _or_token(services: Services, access_key: str, *places: Mapping[str, str]) -> str:

@@ -72,7 +72,7 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
     if not fields.get("key"):
         raise S3Error("InvalidArgument", "the form needs the field key before its file")
     policy = parse_form_policy(fields["policy"]) if fields.get("policy") else None
-    sender = await signer_of_form(services, fields)
+    sender = await signer_of_form(services, request, fields)
     if fields.setdefault("bucket", bucket) != bucket:
         raise S3Error("AccessDenied", "the form is for another bucket than its address names")
     if policy is not None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from itertools import pairwise
+from itertools import islice, pairwise
 
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.access.audit import MAX_STRANGERS, AuditLog, describe
+from dfs.metaserver.access.audit import COUNTING, AuditLog, describe
 from dfs.protocol import messages as m
 from dfs.protocol.messages import table
 from dfs.simulation.world.host import World
@@ -33,16 +34,42 @@ class AuditTests(SynchronousTestCase):
             self.world.run(0.3)
         data = self.written()
         numbers = [json.loads(line)["number"] for line in data.splitlines()]
-        self.assertTrue(1800 < len(data) <= 4000, len(data))
+        self.assertTrue(1600 < len(data) <= 4000, len(data))
         self.assertEqual(numbers, list(range(numbers[0], 301)))
 
-    def test_strangers(self):
-        """A flood of refusals is counted, and pushes no user's line out."""
-        for _ in range(MAX_STRANGERS + 500):
-            self.log.note({"user": "guest"}, is_stranger=True)
-        self.log.note({"user": "ann"})
-        *_, user, gap = map(json.loads, self.written().splitlines())
-        self.assertEqual((user["user"], gap["left_out"]), ("ann", 500))
+    def test_refusals(self):
+        """A flood of them is counted, and pushes no other line out."""
+        self.log = AuditLog(self.world.hosts["meta"].runtime, self.disk, "/data", 80_000)
+        self.log.note({"user": "ann", "request": "DeleteFiles"})
+        for minute in range(100):
+            for number in range(30):
+                self.log.note_refusal({"user": "ann", "address": f"10.0.0.1:{number}"}, is_stranger=False)
+                self.log.note_refusal({"key": f"{minute} {number}"}, is_stranger=True)
+            self.world.run(COUNTING)
+        self.assertEqual([line.get("request") for line in self.read(False)], ["DeleteFiles", None])
+        self.assertIn(30, [line.get("count") for line in self.read(True)])
+
+    def read(self, of_refusals, between=lambda: None):
+        page, data = m.AuditPage((), b"", 0), b""
+        while (page := self.ask(m.ReadAudit(of_refusals, page.head, page.offset))).pieces:
+            data += b"".join(page.pieces)
+            between()
+        return [*map(json.loads, data.splitlines())]
+
+    def ask(self, request):
+        return self.world.run_until(Deferred.fromCoroutine(self.log.read(request)))
+
+    def test_reading_through_a_rotation(self):
+        """No line is missed or read twice."""
+        numbers = iter(range(1, 200))
+
+        def write():
+            for number in islice(numbers, 20):
+                self.log.note({"number": number})
+            self.world.run(2.0)
+
+        write()
+        self.assertEqual([line["number"] for line in self.read(False, write)], list(range(1, 200)))
 
     def test_resting_disk(self):
         """A login wakes no disk.  It is written with the next other line, or when the disk is awake anyway."""

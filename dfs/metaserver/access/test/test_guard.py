@@ -16,6 +16,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import table
+from dfs.protocol.messages.rights import Rank
 from dfs.protocol.test.samples import samples
 from dfs.protocol.values import Provenance, Purpose, Role
 from dfs.simulation.cluster.cluster import SimulatedCluster
@@ -34,6 +35,14 @@ async def collect(items):
 
 
 class TableTests(SynchronousTestCase):
+    def test_rows_name_actions(self):
+        """A request that any user may send about files names the actions that it takes.  There is no fallback."""
+        fields = {"name", "folder", "prefix", "file_id", "file_ids", "files", "uploads", "target", "request"}
+        rows = [(each, table.rights_of(type(each))) for each in CLIENT_REQUESTS if fields & {*each.__match_args__}]
+        without = {type(each) for each, row in rows if row.rank is Rank.USER and not [*row.needs(each)]}
+        self.assertEqual(without, {m.ReportCorrupt, m.CheckAccess, m.Join})
+        self.assertEqual({type(actions) for each, row in rows for actions, _ in row.needs(each)}, {int})
+
     def test_operations_are_changes(self):
         """So they stand in the audit log, except the steps within an upload."""
         operations = [type(each) for each in CLIENT_REQUESTS if hasattr(each, "operation")]

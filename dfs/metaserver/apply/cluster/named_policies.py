@@ -8,9 +8,10 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.schema import NAMED_POLICIES, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound
-from dfs.protocol.messages import Action, Done, NamedPolicy, SetNamedPolicy
-from dfs.protocol.messages.permits import ALL_ACTIONS, BUILT_IN, MAX_NAMED_POLICIES, OWN_NAME, is_policy_name
+from dfs.protocol.messages import Done, NamedPolicy, SetNamedPolicy
+from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, STORED_ACTIONS, is_policy_name
 from dfs.protocol.messages.users import MAX_RULE_BYTES, MAX_USERS
+from dfs.protocol.patterns import OWN_NAME
 from dfs.protocol.values import MAX_NAME
 
 
@@ -29,10 +30,8 @@ def set_policy(state: Transaction, command: SetNamedPolicy) -> Done:
 
 def store(state: Transaction, policy: NamedPolicy) -> None:
     permits = (*policy.allowed, *policy.denied)
-    if any(not 0 < permit.actions <= ALL_ACTIONS for permit in permits):
+    if any(not 0 < permit.actions <= STORED_ACTIONS for permit in permits):
         raise BadRequest("a policy names no action for a prefix, or one that is not known")
-    if not state.has_level(7) and any(permit.actions >= Action.PUT_NOTIFICATION for permit in permits):
-        raise BadRequest("a policy names no action for a prefix, or one that is not known")  # as older members say
     lengths = [len(permit.prefix.replace(OWN_NAME, 64 * "x").encode()) for permit in permits]
     if sum(lengths) > MAX_RULE_BYTES or max(lengths, default=0) > MAX_NAME:
         raise BadRequest(f"the prefixes of a policy have at most {MAX_NAME} bytes each, and {MAX_RULE_BYTES} together")
@@ -59,4 +58,6 @@ def _remove(state: Transaction, name: str) -> None:
                 sentence = f"the policy {name} is in use by the provider {account.provider.name}"
                 raise BadRequest(sentence, hint="run `dfs sso add` again without that rule")
             raise BadRequest(f"the policy {name} is in use by {user}", hint="detach it, or revoke the key that has it")
+    for group in (each for each in state.groups() if name in each.policies):
+        raise BadRequest(f"the policy {name} is in use by the group {group.name}", hint="detach it")
     state.put(NAMED_POLICIES, name, None)

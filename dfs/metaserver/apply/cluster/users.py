@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply.cluster import named_policies
+from dfs.metaserver.apply.cluster import groups, named_policies
 from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
@@ -105,9 +105,10 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
         raise BadRequest("admin always has a key, which follows from the cluster's", hint)
     if command.key is not None and not ended:
         raise FileNotFound(f"{command.name} has no such key", hint="`dfs user list` shows the keys")
-    end_keys(state, _as_own(account), ended)
+    end_keys(state, account if command.by_user else _as_own(account), ended)
     if command.remove:
         remove_account(state, command.name)
+        groups.forget(state, command.name)
     return Done()
 
 
@@ -148,6 +149,9 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
         raise BadRequest(f"a folder may have {MAX_RULES} public prefixes of {MAX_RULE_BYTES} bytes together")
     if public != Public() and state.first(schema.NAMES, folder) is None:
         raise FileNotFound(f"there is no folder named {quoted(folder)}", hint="create it with `dfs mkdir`")
+    if present.policy.statements and command.former is not None and public.policy.rules:
+        hint = f"change it with `mc anonymous set-json`, or remove it with `dfs public {folder} --off`"
+        raise BadRequest(f"{quoted(folder)} has a bucket policy that prefixes cannot express", hint=hint)
     if command.former not in (None, present.rules(folder)):
         raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
     settings.change(state, folder, public=public)
@@ -157,6 +161,8 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
 def _blocks_against(command: SetPublic) -> int:
     """As in S3, a policy may be stored that is not in force.  A rule of `dfs public` may not."""
     against = PublicBlock.NEW_ACLS if command.acl else 0
+    if command.policy is not None and any(not each.denies for each in command.policy.statements):
+        return against | PublicBlock.NEW_POLICIES
     if command.policy is None or not command.policy.rules:
         return against
     former = command.former

@@ -40,6 +40,7 @@ from dfs.protocol.messages.folders import (
 )
 from dfs.protocol.messages.public import Public
 from dfs.protocol.messages.users import MAX_USERS
+from dfs.protocol.patterns import Pattern
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
 
 
@@ -194,11 +195,15 @@ def _end_beside_versions(state: Transaction, folder: str) -> bool:
 def _is_granted(state: Transaction, folder: str) -> bool:
     """Whether a user's rights name the folder.  Its quota then stays, or the user could lift it by removing the folder
     and making it again."""
+    groups = state.groups()
     for (name,) in state.keys(USERS, MAX_USERS + 1):
         account = state.account(name)
         assert account is not None
-        policies = filter(None, (state.get(NAMED_POLICIES, each) for each in account.policies))
-        prefixes = [permit.prefix for policy in policies for permit in policy.for_user(name).allowed]
+        names = (*account.policies, *(each for group in groups if name in group.members for each in group.policies))
+        policies = [policy.for_user(name) for each in names if (policy := state.get(NAMED_POLICIES, each))]
+        prefixes = [permit.prefix for policy in policies for permit in policy.allowed]
+        allowing = (each for policy in policies for each in policy.statements if not each.denies)
+        prefixes += [Pattern(text).beginning for each in allowing for text in each.patterns]
         if any(prefix.startswith(folder) for prefix in (*prefixes, *(rule.prefix for rule in account.user.rules))):
             return True
     return False

@@ -6,7 +6,9 @@ import re
 from fnmatch import fnmatchcase
 from functools import lru_cache
 
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import Action
+from dfs.protocol.messages.permits import PAST, STORED_ACTIONS
 
 NAMES = {
     Action.GET: "GetObject",
@@ -53,6 +55,7 @@ NAMES = {
     Action.PUT_NOTIFICATION: "PutBucketNotification",
     Action.LISTEN: "ListenBucketNotification",
 }
+HISTORY = "dfs:GetHistory"
 OF_ACLS = ("s3:getobjectacl", "s3:putobjectacl", "s3:getbucketacl")
 """Only Amazon has these.  To allow them adds nothing, and they cannot be denied."""
 
@@ -68,10 +71,13 @@ _MEANINGS = {
     **dict.fromkeys(_WITHOUT_EFFECT.split(), 0),
     **{name: action.value for action, name in NAMES.items()},
     **dict.fromkeys(("GetObject", "GetObjectVersion"), (Action.GET | Action.STAT).value),
+    "PutObjectLegalHold": (Action.PUT_HOLD | Action.SET_HOLD).value,
     "ListAllMyBuckets": Action.SEE_BUCKET.value,
     "HeadBucket": Action.SEE_BUCKET.value,
 }
-_BY_NAME = {f"s3:{name.lower()}": actions for name, actions in _MEANINGS.items()}
+_BY_NAME = {f"s3:{name.lower()}": actions for name, actions in _MEANINGS.items()} | {HISTORY.lower(): PAST}
+_BESIDE = {PAST: Action.GET.value, Action.ERASE.value: Action.DELETE.value}
+_NAMED = STORED_ACTIONS & sum(NAMES)
 
 
 @lru_cache(256)
@@ -85,3 +91,26 @@ def matching(pattern: str) -> int | None:
         if fnmatchcase(name, word):
             found = (found or 0) | actions
     return found
+
+
+def one_action(name: str) -> int:
+    """All that a request of this action needs.  The ``s3:`` may be left out.  Raises BadRequest."""
+    word = name.lower() if ":" in name else HISTORY.lower() if name.lower() == "gethistory" else f"s3:{name.lower()}"
+    if not (actions := _BY_NAME.get(word)):
+        raise BadRequest(f"{name[:100]!r} is not an action that dfs judges", "name one such as s3:GetObject")
+    return actions | _BESIDE.get(actions, 0)
+
+
+def action_names(actions: int) -> list[str]:
+    """Actions that are parts of others have no name."""
+    if actions & _NAMED == _NAMED:
+        return ["s3:*"]
+    names = [f"s3:{name}" for action, name in NAMES.items() if action & actions]
+    return names + [HISTORY] * bool(actions & Action.HISTORY)
+
+
+def action_name(choice: int) -> str:
+    """The usual one of the actions that a request can do with; "" for none."""
+    if choice & Action.SET_HOLD:
+        return f"s3:{NAMES[Action.PUT_HOLD]}"
+    return HISTORY if choice & PAST else next(iter(action_names(choice)), "")

@@ -1,0 +1,56 @@
+"""`dfs audit`: who did what, and who was refused."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from datetime import datetime
+from typing import Any
+
+from dfs.cli.command import Command, Parser
+from dfs.cli.output import print_json, printable
+from dfs.client.api import Client
+from dfs.client.errors import DFSError
+from dfs.client.times import parse_time
+
+INCOMPLETE = 5
+
+
+async def audit(client: Client, options: argparse.Namespace) -> int:
+    missed: list[str] = []
+
+    def miss(member: str, error: DFSError) -> None:
+        missed.append(member)
+        print(f"dfs: the lines of {member} are missing: {error.message}", file=sys.stderr)
+
+    since = parse_time(options.since, datetime.now().astimezone()) if options.since else None
+    async for line in client.users.audit(options.user, options.name, since, miss):
+        if options.refused and line.get("outcome") == "ok":
+            continue
+        if options.json:
+            print_json(line)
+        else:
+            print(printable(_shown(line)))
+    return INCOMPLETE if missed else 0
+
+
+def _shown(line: dict[str, Any]) -> str:
+    time = f"{datetime.fromisoformat(line['time']).astimezone():%F %T}"
+    if "left_out" in line:
+        return f"{time}  {line['left_out']} lines were left out"
+    key = line.get("access_key") or line.get("temporary_key") or line.get("key")
+    names = line.get("names", ())
+    what = " ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
+    outcome = line.get("outcome", "") + f" ({line.get('count')} more times)" * ("count" in line)
+    words = time, line.get("user", "-"), key or "-", line.get("address", "-"), line.get("action") or line.get("request")
+    return "  ".join(filter(None, (*words, what, outcome, line.get("reason"), *line.get("failed", ())[:1])))
+
+
+def _flags(parser: Parser) -> None:
+    parser.add_argument("--user", default="", help="only the lines of this user or access key")
+    parser.add_argument("--name", default="", metavar="PREFIX", help="only those about names that begin so")
+    parser.add_argument("--since", metavar="TIME", help="only those from this time on, as in 2h or 2026-03-01")
+    parser.add_argument("--refused", action="store_true", help="only what was refused or has failed")
+
+
+AUDIT = Command(audit, _flags)

@@ -1,0 +1,104 @@
+"""What a gateway refuses by itself: it tells the audit log, and slows an address that sends wrong secrets.
+
+No key is ever locked, since anybody could then shut its owner out.  Many clients may share an address.  So only the
+wrong answers wait, unless the address is guessing on many connections at once.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from attrs import define, evolve
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from dfs.client.concurrency import pause
+from dfs.gateway.http import Request
+from dfs.gateway.origin import address_of
+from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.messages import GatewayRefusal
+from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
+from dfs.protocol.messages.users import MAX_CHOSEN
+from dfs.protocol.values import MAX_NAME
+
+if TYPE_CHECKING:
+    from dfs.gateway.services import Services
+
+REPORT_AFTER = 1.0  # seconds
+DELAY = 1.0
+FREE_TRIES = 10  # wrong secrets of an address before it is slowed
+FORGET_AFTER = 60.0  # seconds without another one
+FLOOD = 16  # wrong secrets of an address within one DELAY
+MAX_ADDRESSES = 4096
+
+_log = Logger()
+
+
+@define
+class _Guesser:
+    count: int = 0
+    last: float = 0.0
+    burst: int = 0  # since ``burst_began``
+    burst_began: float = 0.0
+
+
+class Refusals:
+    def __init__(self, services: Services) -> None:
+        self._services, self._reactor = services, services.runtime.reactor
+        self._unreported: Counter[GatewayRefusal] = Counter()
+        self._left_out = 0
+        self._timer: IDelayedCall | None = None
+        self._guessers: dict[str, _Guesser] = {}
+
+    async def before_secret(self, request: Request) -> None:
+        """Await this before a secret is checked."""
+        guesser = self._guessers.get(address_of(request)) if self._guessers else None
+        if guesser and guesser.burst > FLOOD and self._reactor.seconds() < guesser.last + DELAY:
+            await pause(self._reactor, DELAY)
+
+    async def wrong_secret(self, request: Request, access_key: str, outcome: str) -> None:
+        """Await this before the refusal is sent."""
+        self.note(request, "", access_key, "", outcome)
+        address, now = address_of(request), self._reactor.seconds()
+        guesser = self._guessers.pop(address, None)
+        if guesser is None or now > guesser.last + FORGET_AFTER:
+            guesser = _Guesser()
+        if now > guesser.burst_began + DELAY and (guesser.burst <= FLOOD or now > guesser.last + 2 * DELAY):
+            guesser.burst, guesser.burst_began = 0, now
+        guesser.count, guesser.burst, guesser.last = guesser.count + 1, guesser.burst + 1, now
+        self._guessers[address] = guesser
+        if len(self._guessers) > MAX_ADDRESSES:
+            del self._guessers[next(iter(self._guessers))]
+        if guesser.count > FREE_TRIES:
+            await pause(self._reactor, DELAY)
+
+    def note(self, request: Request, user: str, access_key: str, name: str, outcome: str, reason: str = "") -> None:
+        """:param user: "" unless the signature was right."""
+        texts = cut(access_key, MAX_CHOSEN), address_of(request), request.exchange.operation or "Login"
+        refusal = GatewayRefusal(user, *texts, cut(name, MAX_NAME), outcome, cut(reason, MAX_REASON_TEXT), 0)
+        if refusal in self._unreported or len(self._unreported) < MAX_REPORTED:
+            self._unreported[refusal] += 1
+        else:
+            self._left_out += 1
+        if self._timer is None:
+            self._timer = self._reactor.callLater(REPORT_AFTER, lambda: Deferred.fromCoroutine(self._report()))
+
+    def stop(self) -> None:
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
+
+    async def _report(self) -> None:
+        """One report is under way at a time.  What it fails to tell is counted in the next."""
+        found, left_out, self._unreported, self._left_out = self._unreported, self._left_out, Counter(), 0
+        try:
+            users = (await self._services.client()).users
+            await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)
+        except UnknownRequest:
+            _log.debug("the leader is of 0.4.0, and takes no refusals for its audit log")
+        except DFSError:
+            self._left_out = min(self._left_out + left_out + found.total(), 1 << 31)
+        self._timer = None
+        if self._unreported and not self._services.http.stopping:
+            self._timer = self._reactor.callLater(REPORT_AFTER, lambda: Deferred.fromCoroutine(self._report()))

@@ -1,0 +1,176 @@
+"""Whether a principal has what a request needs.  This adds to the judge what only the tables know."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.access import public
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import folders, history, queries, schema
+from dfs.metaserver.tables.records import FileRecord, FileState, Holder
+from dfs.protocol.errors import FileNotFound, HistoryGone
+from dfs.protocol.messages import Action, Facts, GetFile
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.mirrors import MAX_MIRRORS
+from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
+from dfs.protocol.messages.rights import (
+    DELETE,
+    GET,
+    PUT,
+    Chunks,
+    Former,
+    Listing,
+    Named,
+    Need,
+    Subject,
+    Tagged,
+    name_of,
+)
+from dfs.protocol.rights.judge import Principal
+from dfs.protocol.values import TAG, FileId, Properties, When
+
+CREATE_BUCKET, HISTORY = Action.CREATE_BUCKET.value, Action.HISTORY.value
+_ON_MARKERS = {PUT: CREATE_BUCKET, DELETE: Action.DELETE_BUCKET.value}
+_OF_MIRRORS = (Action.HISTORY.value, Action.STAT_PAST.value)
+
+NamedNeed = tuple[int, Named]
+
+
+@frozen
+class Outcome:
+    """
+    :ivar principal: with what the public buckets give, and with what a listing shows.
+    :ivar unknown: the ids that have no name which could be checked.
+    :ivar lacking: the first need that is not met.
+    """
+
+    principal: Principal
+    needs: list[NamedNeed]
+    unknown: set[int]
+    lacking: NamedNeed | None
+
+
+async def decide(
+    services: Services, principal: Principal, asked: list[Need], facts: Facts | None, is_direct: bool, is_public: bool
+) -> Outcome:
+    """
+    :param is_direct: the client talks to the cluster itself, and so can name any file id.
+    :param is_public: the statements of buckets count.
+    """
+    read, unknown = services.database.read, set[int]()
+    if _must_look(principal, asked):
+        needs, unknown = await read(resolve, principal, asked, is_direct)
+    else:
+        needs = [_named(actions, subject) for actions, subject in asked]
+    unmet = [need for need in needs if not principal.allows(*need)]
+    if is_public and (beyond := unmet + [need for need in needs if _is_cut(principal, need)]):
+        buckets = await read(public.in_force, {top_folder(name_of(subject)) for _, subject in beyond})
+        principal = principal.in_buckets(buckets, facts, services.wall_ms())
+        if principal.uses_tags:
+            needs, unknown = await read(resolve, principal, asked, is_direct)
+        unmet = [need for need in needs if not principal.allows(*need)]
+    for actions, subject in needs:
+        if isinstance(subject, Listing):
+            principal = principal.in_listing(principal.listing(actions, subject))
+    return Outcome(principal, needs, unknown, unmet[0] if unmet else None)
+
+
+def _is_cut(principal: Principal, need: NamedNeed) -> bool:
+    actions, subject = need
+    return isinstance(subject, Listing) and not principal.listing(actions & LISTINGS, subject).has(subject.prefix)
+
+
+def _must_look(principal: Principal, asked: list[Need]) -> bool:
+    if principal.uses_tags or (principal.denials & CREATE_BUCKET and any(actions == PUT for actions, _ in asked)):
+        return True
+    return any(
+        isinstance(subject, int | Chunks) or (actions & PAST and not principal.allows(*_named(actions, subject)))
+        for actions, subject in asked
+    )
+
+
+def _named(actions: int, subject: Subject) -> NamedNeed:
+    assert not isinstance(subject, int | Chunks)
+    named = subject.name if isinstance(subject, Former) else subject
+    if actions in _ON_MARKERS and isinstance(named, str | Tagged) and (name := name_of(named)) == top_folder(name):
+        return _ON_MARKERS[actions], name
+    return actions, named
+
+
+def resolve(
+    store: IKeyValueStore, principal: Principal, asked: list[Need], is_direct: bool
+) -> tuple[list[NamedNeed], set[int]]:
+    """The needs by names, with the tags that conditions ask for; and the ids that have no name."""
+    found: list[NamedNeed] = []
+    unknown: set[int] = set()
+    for need in asked:
+        actions, subject = _owner(store, need[1]) if isinstance(need[1], Chunks) else need
+        if isinstance(subject, int):
+            if (file := _by_id(store, principal, subject, actions, is_direct)) is None:
+                unknown |= {subject, need[1].file_id if isinstance(need[1], Chunks) else subject}
+                continue
+            subject = file
+        elif principal.uses_tags and isinstance(subject, str | Former) and actions & ON_OBJECTS:
+            subject = _with_tags(store, name_of(subject), subject.when if isinstance(subject, Former) else None)
+        actions, named = _named(actions, subject)
+        if not (actions in _OF_MIRRORS and _has_past(store, principal, named)):
+            found.append((actions, named))
+        if actions == PUT and principal.denials & CREATE_BUCKET and (folder := top_folder(name_of(named))):
+            if principal.denies(CREATE_BUCKET, folder) and not folders.get_folder(store, folder).exists:
+                found.append((CREATE_BUCKET, folder))  # the first file would create the bucket
+    return found, unknown
+
+
+def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: int, is_direct: bool) -> Tagged | None:
+    """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
+    no right to read it, except to the version that a reader opened before an append.  A file of the past is unknown to
+    whoever may not read the past, unless a gateway goes on with a download."""
+    if (record := schema.FILES.get(store, file_id) or queries.upload(store, file_id)) is None:
+        return None
+    if not isinstance(record, FileRecord):
+        return _with_tags(store, record.name, None) if principal.uses_tags else Tagged(record.name, ())
+    file = _tagged(record.name, record.properties)
+    if actions != GET or record.state is FileState.LIVE:
+        return file
+    if record.state is FileState.CONTENT:
+        return file if _begins_with(store, record.name, file_id) else None
+    is_hidden = is_direct and record.past.holder is not Holder.VERSION and principal.allows(GET, file)
+    return None if is_hidden and not _has_past(store, principal, file) else file
+
+
+def _has_past(store: IKeyValueStore, principal: Principal, subject: Named) -> bool:
+    """The rounds of a mirror read past moments, so its user may read the past of its folder."""
+    if principal.allows(HISTORY, subject):
+        return True
+    mirrors = (mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS))
+    return any(each.user == principal.name and name_of(subject).startswith(each.folder) for each in mirrors)
+
+
+def _tagged(name: str, properties: Properties | None) -> Tagged:
+    own = properties.own if properties else ()
+    return Tagged(name, tuple((each.key.removeprefix(TAG), each.value) for each in own if each.key.startswith(TAG)))
+
+
+def _with_tags(store: IKeyValueStore, name: str, when: When | None) -> Tagged:
+    try:
+        return _tagged(name, history.get_file(store, GetFile(name, None, True, when)).properties)
+    except (FileNotFound, HistoryGone):
+        return Tagged(name, ())
+
+
+def _begins_with(store: IKeyValueStore, name: str, content: int) -> bool:
+    file = schema.FILES.get(store, queries.named(store, name) or 0)
+    if file is None or not (file.extents and file.size):
+        return False
+    return queries.extent(store, file.extents, 0).content == content
+
+
+def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:
+    """The file whose name decides about these chunks.  Raises FileNotFound, BadRequest."""
+    if chunks.shown_by is None:
+        return GET if queries.upload(store, chunks.file_id) is None else PUT, chunks.file_id
+    page = queries.list_extents(store, FileId(chunks.shown_by.file_id), chunks.shown_by.offset, 1)
+    if [extent.content.file_id for extent in page.extents] != [chunks.file_id]:
+        raise FileNotFound(f"file {chunks.shown_by.file_id} does not show file {chunks.file_id} there")
+    return GET, chunks.shown_by.file_id

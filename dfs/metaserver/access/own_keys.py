@@ -1,0 +1,43 @@
+"""What users who are no admins may do with their own keys.
+
+Only a user's main key may ask, and only while it has neither a policy nor an end.  So no key makes a wider one.  The
+main key is the one whose access key is the user's name, as at MinIO, or else the oldest.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.tables.accounts import Accounts
+from dfs.protocol import messages as m
+from dfs.protocol.errors import PermissionDenied
+
+
+def admitted(accounts: Accounts, number: int, request: object) -> object | None:
+    """The request for the handler, or None if it is not about the user's further keys.  Raises PermissionDenied."""
+    if number not in accounts.by_key:
+        return None
+    name = accounts.by_key[number][0].name
+    keys = [key.info for key in accounts.by_name[name].keys]
+    main = next((key for key in keys if key.access_key == name), keys[0])
+    if not _is_about(request, name, [key for key in keys if key != main]):
+        return None
+    if main.number != number or main.terms.policy or main.expires_ms:
+        sentence = f"permission denied: only the first key of {name} manages keys, and only without a policy or an end"
+        raise PermissionDenied(sentence, "use that key, or ask an admin")
+    if any(accounts.policies[each].denies_admin for each in accounts.policies_of(name)):
+        raise PermissionDenied(f"permission denied: a policy of {name} denies admin actions", "ask an admin for a key")
+    return evolve(request, by_user=True) if isinstance(request, m.RevokeKeys) else request
+
+
+def _is_about(request: object, name: str, further: list[m.KeyInfo]) -> bool:
+    match request:
+        case m.AddKey(user=user, is_new=False, settings=settings, replaces=replaces):
+            return user.name == name and replaces in (None, *further) and not settings.terms.origin
+        case m.ChangeKey():
+            return request.name == name and request.former in further and not request.settings.terms.origin
+        case m.RevokeKeys(remove=False):
+            return request.name == name and request.key in [key.number for key in further]
+        case m.ListUsers(only=asked) | m.ListNamedPolicies(of_user=asked):
+            return asked == name
+    return isinstance(request, m.GetBodyKey)  # its handler checks whose key that is

@@ -1,0 +1,62 @@
+"""Requests about the audit log, and why a request is refused; see dfs.protocol.messages.audit."""
+
+from __future__ import annotations
+
+from dfs.metaserver.access.audit import AuditLog, Line
+from dfs.metaserver.access.decisions import decide
+from dfs.metaserver.access.guard import UNSIGNED
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.services import Services
+from dfs.protocol import messages as m
+from dfs.protocol.errors import FileNotFound, PermissionDenied
+from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
+from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
+from dfs.protocol.messages.rights import Listing, Need, every
+from dfs.protocol.rights.judge import Principal
+
+
+class RightsRequests:
+    def __init__(self, services: Services, audit: AuditLog) -> None:
+        self._services, self._audit, self._keys = services, audit, UserKeys(services)
+
+    async def check(self, request: m.CheckAccess, user: Principal) -> m.Decision:
+        """The guard's decision for a request through a gateway."""
+        if request.user and not user.admin:
+            raise PermissionDenied(f"permission denied: only an admin may ask about others, and {user.name} is none")
+        try:
+            principal = await self._principal(request) if request.user else user.unsettled
+        except PermissionDenied as error:
+            return m.Decision(False, error.message.removeprefix("permission denied: "))
+        if principal.admin:
+            return m.Decision(True, f"{principal.name} is an admin")
+        actions, services = request.actions & ALL_ACTIONS, self._services
+        asked: list[Need] = every(actions, request.name)
+        if actions & LISTINGS or not asked:
+            asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]
+        principal = principal.in_request(request.facts, services.wall_ms())
+        outcome = await decide(services, principal, asked, request.facts, is_direct=False, is_public=True)
+        reason = outcome.principal.reason(*(outcome.lacking or (outcome.needs or [(actions, request.name)])[0]))
+        return m.Decision(outcome.lacking is None, cut(reason, MAX_REASON_TEXT))
+
+    async def _principal(self, request: m.CheckAccess) -> Principal:
+        accounts = await self._services.database.read(lambda _: self._services.machine.accounts)
+        if request.user == UNSIGNED.name:
+            return UNSIGNED
+        if request.user not in accounts.by_name or accounts.by_name[request.user].provider:
+            raise FileNotFound(f"there is no user {request.user!r}", hint="`dfs user list` shows them")
+        if request.key is None:
+            return accounts.enabled_user(request.user)
+        if (owner := self._keys.find(request.key)) is None or owner.name != request.user:
+            raise FileNotFound(f"{request.user} has no such key", hint="`dfs user list` shows the keys")
+        return self._keys.owner(request.key)
+
+    async def report(self, request: m.ReportRefusals, user: Principal) -> m.Done:
+        for each in request.refusals:
+            line: Line = {"user": each.user, "access_key": each.access_key, "gateway": user.name}
+            line |= {"address": each.address, "request": each.request, "names": [each.name] * bool(each.name)}
+            self._audit.note_refusal(line | {"outcome": each.outcome, "reason": each.reason}, not each.user, each.count)
+        self._audit.leave_out(request.left_out)
+        return m.Done()
+
+    async def read(self, request: m.ReadAudit) -> m.AuditPage:
+        return await self._audit.read(request)

@@ -1,0 +1,9 @@
+"""The one judge of rights (doc/adr/iam.md).  Pure.
+
+::
+
+    judge       what a principal may do, and which statement says so
+    statements  rules and permits as statements, and back; the limits of a policy; a statement in words
+    conditions  their operators and keys
+    actions     the names of S3's actions
+"""

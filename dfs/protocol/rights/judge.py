@@ -1,0 +1,355 @@
+"""What a principal may do, and which statement says so.
+
+Rights come in layers: those of the user, the policy of the key, and that of the session.  Each layer must allow an
+action, and none may deny it.  Failing that, the statements of a bucket may allow it.  Their denials limit only what the
+bucket gives, as at MinIO.
+
+A condition whose value is not known fails in an Allow and holds in a Deny.
+
+A listing is decided once, on its bucket, with its prefix and delimiter.  If it is not allowed and not denied either, it
+is cut down to the names that allowed listings would show.
+
+The guard of a metadata server decides by this.  The doors ask it too, to foresee that answer.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Mapping
+from copy import copy
+from typing import NamedTuple
+
+from attrs import evolve
+
+from dfs.protocol.messages import Access, Action, Facts, Layer, NamedPolicy, Right, Statement, User
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS, MANAGING, ON_OBJECTS, PAST
+from dfs.protocol.messages.rights import Below, Listing, Named, Tagged, Throughout, name_of
+from dfs.protocol.patterns import Pattern, overlap
+from dfs.protocol.rights.conditions import DELIMITER, PREFIX, TAG, Test, Values, values_of
+from dfs.protocol.rights.statements import listed_prefixes, of_policy, of_rules, show_statement
+
+MAX_SETTLED = 16  # outcomes of its conditions that a principal remembers
+_LIST = Action.LIST.value
+_USUAL = (Action.GET | Action.PUT | Action.DELETE).value  # who has these has the past too
+_CUT_DOWN = "no statement allows this listing, so it shows only the names that allowed ones would"
+_NO_TAGS: Values = {}
+_UNKNOWN_TAGS: Values = {TAG: None}
+_ROOT: Values = {PREFIX: "", DELIMITER: ""}
+
+
+class _Scope(enum.Enum):
+    """What a name stands for."""
+
+    ITSELF = enum.auto()
+    ALL_BELOW = enum.auto()
+    SOME_BELOW = enum.auto()
+
+
+class Visible(NamedTuple):
+    """The names that a listing shows: those that start with one of ``shown``, and with none of ``hidden``."""
+
+    shown: tuple[str, ...] = ("",)
+    hidden: tuple[str, ...] = ()
+
+    def has(self, name: str) -> bool:
+        return name.startswith(self.shown) and not name.startswith(self.hidden)
+
+    def has_some(self, prefix: str) -> bool:
+        return any(overlap(each, prefix) and self.has(max(each, prefix)) for each in self.shown)
+
+    def has_all(self, prefix: str) -> bool:
+        return self.has(prefix) and not any(each.startswith(prefix) for each in self.hidden)
+
+
+class _Rule:
+    """A statement, ready to be asked."""
+
+    def __init__(self, statement: Statement) -> None:
+        self.statement, self.denies, self.actions = statement, statement.denies, statement.actions
+        self.patterns, self.tests = [*map(Pattern, statement.patterns)], [*map(Test, statement.conditions)]
+        is_plain = not statement.is_negated and all(each.is_prefix for each in self.patterns)
+        self.prefixes = tuple(each.beginning for each in self.patterns) if is_plain else None
+
+    def names(self, name: str, scope: _Scope = _Scope.ITSELF) -> bool:
+        if scope is _Scope.ITSELF:
+            if self.prefixes is not None:
+                return name.startswith(self.prefixes)
+            return any(each.matches(name) for each in self.patterns) != self.statement.is_negated
+        wants_all = (scope is _Scope.ALL_BELOW) != self.denies
+        if self.statement.is_negated:
+            return not any(each.touches(name) if wants_all else each.covers(name) for each in self.patterns)
+        if wants_all:
+            return any(each.covers(name) for each in self.patterns)
+        return any(each.touches(name) and (self.denies or name.startswith(each.beginning)) for each in self.patterns)
+
+    def applies(self, name: str, scope: _Scope, values: Values) -> bool:
+        if not self.names(name, scope):
+            return False
+        in_doubt = self.denies != (scope is _Scope.SOME_BELOW)
+        return not self.tests or all(in_doubt if (it := test.holds(values)) is None else it for test in self.tests)
+
+    def holds_for_request(self, values: Values) -> bool:
+        tests = (test.holds(values) for test in self.tests if test.is_of_request)
+        return all(self.denies if holds is None else holds for holds in tests)
+
+    def settled(self) -> _Rule:
+        """Without the conditions that are the same for all names of a request."""
+        rule = copy(self)
+        rule.tests = [test for test in self.tests if not test.is_of_request]
+        return rule
+
+    @property
+    def rest(self) -> Statement:
+        return evolve(self.statement, conditions=tuple(test.condition for test in self.tests))
+
+    def __str__(self) -> str:
+        return f"{self.statement.label}: {show_statement(self.statement)}"
+
+
+class Rules:
+    """A layer, ready to be asked."""
+
+    def __init__(self, layer: Layer) -> None:
+        self.layer, self.all = layer, [*map(_Rule, layer.statements)]
+        self.active = self.all
+        self.conditional = [rule for rule in self.all if any(test.is_of_request for test in rule.tests)]
+        self.uses_tags = any(each.key.startswith(TAG) for rule in layer.statements for each in rule.conditions)
+
+    def settled(self, values: Values) -> Rules:
+        rules = copy(self)
+        rules.active = [rule.settled() for rule in self.all if rule.holds_for_request(values)]
+        return rules
+
+    def judge(self, name: str, scope: _Scope, values: Values) -> tuple[int, int]:
+        """The actions that it allows, and those that it denies."""
+        allowed = denied = 0
+        for rule in self.active:
+            if rule.applies(name, scope, values):
+                if rule.denies:
+                    denied |= rule.actions
+                else:
+                    allowed |= rule.actions
+        return allowed, denied
+
+
+class Principal:
+    """Whoever asks, with their rights.
+
+    :ivar user: what ``whoami`` shows.  Its permits allow no more than the layers, and older gateways go by them.
+    :ivar unique_name: the value of aws:username.
+    """
+
+    def __init__(self, user: User, layers: Iterable[Rules] = (), unique_name: str = "") -> None:
+        self.user, self.name, self.admin, self.gateway = user, user.name, user.admin, user.gateway
+        self.unique_name = unique_name or user.name
+        self.layers = tuple(layers) or (Rules(Layer(user.name, tuple(of_rules(user)))),)
+        self.uses_tags = any(layer.uses_tags for layer in self.layers)
+        self.denials = 0
+        for rule in (rule for layer in self.layers for rule in layer.all if rule.denies):
+            self.denials |= rule.actions
+        self._conditional = [rule for layer in self.layers for rule in layer.conditional]
+        self._settled: dict[tuple[bool, ...], Principal] = {}
+        self._across: dict[int, Visible] = {}
+        self._public: Mapping[str, Rules] = {}
+        self._visible: Visible | None = None
+        self._origin: Principal | None = None
+
+    @classmethod
+    def of(cls, access: Access) -> Principal:
+        """The principal that ``whoami`` describes.  A server of 0.4.0 sends no layers."""
+        user = access.user
+        permits = of_policy(NamedPolicy("", user.allowed, user.denied), f"a policy of {user.name}")
+        return cls(user, map(Rules, access.layers or [Layer(user.name, (*of_rules(user), *permits))]))
+
+    @property
+    def has_policies(self) -> bool:
+        """Whether more than rules by prefix decides."""
+        return len(self.layers) > 1 or not all(each.is_rule for each in self.layers[0].layer.statements)
+
+    def has_rights_of(self, other: Principal) -> bool:
+        return self.user == other.user and [it.layer for it in self.layers] == [it.layer for it in other.layers]
+
+    def describe(self) -> tuple[Layer, ...]:
+        """The layers for :meth:`of`."""
+        return tuple(Layer(each.layer.name, tuple(rule.rest for rule in each.active)) for each in self.layers)
+
+    def in_request(self, facts: Facts | None, wall_ms: int) -> Principal:
+        """This principal with the statements whose conditions on addresses, times and the like hold."""
+        if not self._conditional:
+            return self
+        values = values_of(facts, self.unique_name, wall_ms)
+        outcome = tuple([rule.holds_for_request(values) for rule in self._conditional])
+        if outcome not in self._settled:
+            if len(self._settled) >= MAX_SETTLED:
+                self._settled.clear()
+            settled = Principal(self.user, [each.settled(values) for each in self.layers], self.unique_name)
+            self._settled[outcome], settled._origin = settled, self
+        return self._settled[outcome]
+
+    @property
+    def unsettled(self) -> Principal:
+        """The principal before :meth:`in_request`."""
+        return self._origin or self
+
+    def in_buckets(self, public: Mapping[str, Rules], facts: Facts | None, wall_ms: int) -> Principal:
+        """This principal with what the statements of these top folders give."""
+        principal, values = copy(self), values_of(facts, self.unique_name, wall_ms)
+        principal._public = {name: each.settled(values) if each.conditional else each for name, each in public.items()}
+        principal.uses_tags |= any(each.uses_tags for each in public.values())
+        return principal
+
+    def in_listing(self, visible: Visible) -> Principal:
+        principal = copy(self)
+        principal._visible = visible
+        return principal
+
+    @property
+    def visible(self) -> Visible:
+        """What the listing of :meth:`in_listing` shows, or else one of all names."""
+        return self._visible or self.listing(_LIST, Listing(""))
+
+    def allows(self, actions: int, subject: Named) -> bool:
+        """Whether one of these actions is allowed."""
+        if self.admin:
+            return True
+        if listings := actions & LISTINGS:
+            prefix = name_of(subject)
+            visible = self.listing(listings, subject if isinstance(subject, Listing) else Listing(prefix))
+            is_part = isinstance(subject, Listing | Below)
+            has = visible.has_some if is_part else visible.has_all if isinstance(subject, Throughout) else visible.has
+            if has(prefix):
+                return True
+            actions -= listings
+        if isinstance(subject, str):
+            return bool(self._held(subject, _Scope.ITSELF, _UNKNOWN_TAGS) & actions)
+        if isinstance(subject, Tagged):
+            return bool(self._held(subject.name, _Scope.ITSELF, _tag_values(subject)) & actions)
+        places, scope = {subject.prefix}, _Scope.ALL_BELOW
+        if isinstance(subject, Below):
+            beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
+            places, scope = places | {each for each in beginnings if each.startswith(subject.prefix)}, _Scope.SOME_BELOW
+        return any(
+            self._held(place, scope, _UNKNOWN_TAGS) & actions & ON_OBJECTS
+            or self._held(place, _Scope.ITSELF, _NO_TAGS) & actions & ~ON_OBJECTS
+            for place in places
+        )
+
+    def may(self, rights: int, name: str) -> bool:
+        """Whether the main action of one of these rights is allowed on a name, or on all that is in a folder."""
+        actions = int(rights) & Right.ALL.value | (MANAGING if int(rights) & Right.MANAGE.value else 0)
+        return self.allows(actions, Throughout(name) if name[-1:] in ("", "/") else name)
+
+    def denies(self, actions: int, name: str, values: Values = _NO_TAGS) -> bool:
+        """Whether a statement denies one of these actions on a name."""
+        return any(layer.judge(name, _Scope.ITSELF, values)[1] & actions for layer in self.layers)
+
+    def _held(self, name: str, scope: _Scope, values: Values, with_public: bool = True) -> int:
+        judged = [layer.judge(name, scope, values) for layer in self.layers]
+        held, denied = ALL_ACTIONS, 0
+        for _, actions in judged:
+            denied |= actions
+        for actions, _ in judged:
+            held &= actions | (PAST if actions & ~denied & _USUAL == _USUAL else 0)
+        if self._public and with_public and (public := self._public.get(folder := top_folder(name))):
+            given, withheld = public.judge(name, scope, values)
+            held |= given & ~withheld & (_LIST if name == folder else ALL_ACTIONS)  # never the bucket's marker
+        return held & ~denied
+
+    def _rules(self, actions: int) -> list[_Rule]:
+        return [rule for layer in self.layers for rule in layer.active if rule.actions & actions]
+
+    # ---- listings
+
+    def listing(self, actions: int, asked: Listing) -> Visible:
+        """What a listing shows that needs one of these actions."""
+        if self.admin:
+            return Visible()
+        if folder := top_folder(asked.prefix):
+            is_denied = self.denials & actions and self.denies(actions, folder, _listing_values(asked))
+            return Visible((), ()) if is_denied else self._in_folder(actions, asked)
+        if actions not in self._across:
+            self._across[actions] = self._across_folders(actions)
+        return self._across[actions]
+
+    def _in_folder(self, actions: int, asked: Listing) -> Visible:
+        def is_allowed(listing: Listing, with_public: bool = False) -> bool:
+            values = _listing_values(listing)
+            held = self._held(folder, _Scope.ITSELF, values, with_public)
+            return bool(held & actions) and not (self.denials & actions and self.denies(actions, folder, values))
+
+        folder = top_folder(asked.prefix)
+        public = self._public[folder].active if folder in self._public else []
+        rules = [rule for rule in (*self._rules(actions), *public) if rule.actions & actions and rule.names(folder)]
+        hidden = tuple(folder + each for rule in rules if rule.denies for each in listed_prefixes(rule.rest) if each)
+        if is_allowed(asked, with_public=True):
+            return Visible((asked.prefix,), hidden)
+        values = {value for rule in rules for test in rule.tests for value in test.condition.values}
+        starts = {folder, *(folder + Pattern(value).beginning for value in values)}
+        near = sorted(each for each in starts if overlap(each, asked.prefix))
+        return Visible(tuple(each for each in near if is_allowed(Listing(each))), hidden)
+
+    def _across_folders(self, actions: int) -> Visible:
+        """The top folders that statements name, and those that they cover by a prefix.  Other patterns show none."""
+
+        def is_covered(prefix: str) -> bool:
+            held = ALL_ACTIONS
+            for layer in self.layers:
+                held &= layer.judge(prefix, _Scope.ALL_BELOW, _ROOT)[0]
+            return bool(held & actions) and not any(rule.names(prefix, _Scope.ALL_BELOW) for rule in inexact)
+
+        rules = self._rules(actions)
+        wide = [rule for rule in rules if rule.denies and _spans_folders(rule)]
+        inexact = [rule for rule in wide if rule.tests or rule.prefixes is None]
+        beginnings = {"", *(each.beginning for rule in rules for each in rule.patterns)}
+        covered = tuple(each for each in beginnings if not top_folder(each) and is_covered(each))
+        hidden = [each for rule in wide if rule not in inexact for each in rule.prefixes or () if not top_folder(each)]
+        shown = [*covered]
+        for folder in {*map(top_folder, beginnings)} - {""}:
+            within = self._in_folder(actions, Listing(folder))
+            shown += within.shown
+            hidden += [folder] if folder.startswith(covered) and folder not in within.shown else within.hidden
+        return Visible(tuple(sorted(shown)), tuple(sorted(hidden)))
+
+    # ---- reasons
+
+    def reason(self, actions: int, subject: Named) -> str:
+        """The statements that decide whether one of these actions is allowed."""
+        name, scope, values = name_of(subject), _Scope.ITSELF, _UNKNOWN_TAGS
+        if actions & LISTINGS and top_folder(name):
+            name, values = top_folder(name), _listing_values(subject if isinstance(subject, Listing) else Listing(name))
+        elif isinstance(subject, Tagged):
+            values = _tag_values(subject)
+        elif not isinstance(subject, str) and actions & (ON_OBJECTS | LISTINGS):
+            scope = _Scope.ALL_BELOW
+
+        def find(layer: Rules, denies: bool) -> str:
+            rules = (rule for rule in layer.active if rule.denies == denies and rule.actions & actions)
+            return next((str(rule) for rule in rules if rule.applies(name, scope, values)), "")
+
+        def lack(layer: Rules) -> str:
+            rules = (rule for rule in layer.all if not rule.denies and rule.actions & actions)
+            return next((f"the condition is not met in {rule}" for rule in rules if rule.names(name, scope)), "")
+
+        if denial := next(filter(None, (find(layer, True) for layer in self.layers)), ""):
+            return denial
+        if all(found := [find(layer, False) for layer in self.layers]):
+            return "; and ".join(found)
+        if (public := self._public.get(top_folder(name))) and (told := find(public, False) or lack(public)):
+            return find(public, True) or told
+        if self.allows(actions, subject):
+            return _CUT_DOWN if actions & LISTINGS else "GetObject, PutObject and DeleteObject together give it"
+        layer = self.layers[found.index("")]
+        return lack(layer) or f"no statement of {layer.layer.name} allows it"
+
+
+def _spans_folders(rule: _Rule) -> bool:
+    return rule.statement.is_negated or not all(top_folder(each.beginning) for each in rule.patterns)
+
+
+def _listing_values(listing: Listing) -> Values:
+    return {PREFIX: listing.prefix[len(top_folder(listing.prefix)) :], DELIMITER: listing.delimiter}
+
+
+def _tag_values(file: Tagged) -> Values:
+    return {TAG + key: value for key, value in file.tags}
