@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from base64 import b64decode, urlsafe_b64encode
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -16,6 +17,7 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.versions import FOREIGN, parse_id, show_id
+from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages import GUEST, Action, FileInfo, FilePage, Layer
 from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.rights.judge import Principal, Rules
@@ -132,21 +134,20 @@ async def list_objects_v2(call: Call) -> Response:
 
 
 async def list_versions(call: Call) -> Response:
-    """
-    Answer ListObjectVersions.  Without versioning each object is its only version, which servers that know no versions
-    can list too.
-    """
+    """Answer ListObjectVersions.  Without versioning each object is its only version."""
     marker, id_marker = call.query.get("key-marker", ""), call.query.get("version-id-marker", "")
     if id_marker and not marker:
         raise S3Error("InvalidArgument", "a version-id-marker needs a key-marker")
     if id_marker and parse_id(id_marker) == FOREIGN:
         raise S3Error("InvalidArgument", "the version-id-marker is not one that a listing gave")
     bucket, encode = await call.buckets.find(call.bucket), encoder(call)
-    if bucket and bucket.settings.versioning:
+    elements: dict[str, Any] = {}
+    if not (bucket and bucket.settings.versioning):
+        with suppress(PermissionDenied):  # a policy may allow only the listing of versions
+            (elements, last), last_id = await _page(call, marker, _version(0, True)), 0
+            elements["Contents"] = element("Version", elements["Contents"])
+    if not elements:
         elements, last, last_id = await _versions(call, marker, parse_id(id_marker) if id_marker else None)
-    else:
-        (elements, last), last_id = await _page(call, marker, _version(0, True)), 0
-        elements["Contents"] = element("Version", elements["Contents"])
     elements |= {"KeyMarker": encode(marker), "VersionIdMarker": id_marker}
     if last:
         elements |= {"NextKeyMarker": encode(last), "NextVersionIdMarker": show_id(last_id)}

@@ -133,6 +133,12 @@ class ConditionTests(RightsCase):
         self.do(self.users.set_public_policy("box/", m.PublicPolicy(statements=(everything,))))
         self.assertEqual(outcome(self.boto(self.user("bob")).copy_object, Key="b", CopySource="other/a"), DENIED)
 
+    def test_versions_alone(self):
+        """ListBucketVersions needs no ListBucket, also where there is no versioning."""
+        s3 = self.ann(statement("ListBucketVersions", "box"))
+        self.assertEqual([each["Key"] for each in s3.list_object_versions(**BOX)["Versions"]], ["a"])
+        self.assertEqual(outcome(s3.list_objects_v2), DENIED)
+
     def test_first_file(self):
         """It creates a bucket, which a policy can deny."""
         self.ann(statement("*", "*"), statement("CreateBucket", "*", effect="Deny"))

@@ -47,12 +47,12 @@ _address = lru_cache(1024)(ip_address)
 
 
 def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
-    """What is known of a request.  An older gateway sends no facts."""
+    """What is known of a request.  An older gateway sends no facts.  As at MinIO, a missing header is empty."""
     found: dict[str, str | None] = {TIME: str(wall_ms / 1000), SECONDS: str(wall_ms // 1000), USER: user}
     if facts is None:
         return found | dict.fromkeys((ADDRESS, SECURE, REFERER, USER_AGENT))
     found |= {ADDRESS: facts.address or None, SECURE: str(facts.is_secure).lower()}
-    return found | {key: value for key, value in ((REFERER, facts.referer), (USER_AGENT, facts.user_agent)) if value}
+    return found | {REFERER: facts.referer, USER_AGENT: facts.user_agent}
 
 
 class Test:

@@ -152,8 +152,9 @@ class JudgeTests(SynchronousTestCase):
             ("NumericGreaterThanEquals", f"{TAG}n", "7", True),
             ("NumericLessThan", f"{TAG}s", "7", None),
             ("StringNotEqualsIgnoreCase", "aws:username", "ANN", False),
-            ("StringLike", "aws:Referer", "*", False),
-            ("StringNotLike", "aws:Referer", "*", True),
+            ("StringEquals", "aws:Referer", "", True),
+            ("StringLike", PREFIX, "*", False),
+            ("StringNotLike", PREFIX, "*", True),
             ("Null", "aws:Referer", "true", True),
             ("Null", f"{TAG}n", "true", False),
         ):
