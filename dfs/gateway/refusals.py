@@ -7,13 +7,14 @@ wrong answers wait, unless the address is guessing on many connections at once.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable
 
 from attrs import define, evolve
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
+from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.gateway.http import Request
 from dfs.gateway.origin import address_of
@@ -22,9 +23,6 @@ from dfs.protocol.messages import GatewayRefusal
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
 from dfs.protocol.messages.users import MAX_CHOSEN
 from dfs.protocol.values import MAX_NAME
-
-if TYPE_CHECKING:
-    from dfs.gateway.services import Services
 
 REPORT_AFTER = 1.0  # seconds
 DELAY = 1.0
@@ -45,8 +43,10 @@ class _Guesser:
 
 
 class Refusals:
-    def __init__(self, services: Services) -> None:
-        self._services, self._reactor = services, services.runtime.reactor
+    """:param client: gives the gateway's own."""
+
+    def __init__(self, reactor: IReactorTime, client: Callable[[], Awaitable[Client]]) -> None:
+        self._reactor, self._client, self._is_stopped = reactor, client, False
         self._unreported: Counter[GatewayRefusal] = Counter()
         self._left_out = 0
         self._timer: IDelayedCall | None = None
@@ -82,10 +82,14 @@ class Refusals:
             self._unreported[refusal] += 1
         else:
             self._left_out += 1
-        if self._timer is None:
+        self._report_later()
+
+    def _report_later(self) -> None:
+        if self._timer is None and self._unreported and not self._is_stopped:
             self._timer = self._reactor.callLater(REPORT_AFTER, lambda: Deferred.fromCoroutine(self._report()))
 
     def stop(self) -> None:
+        self._is_stopped = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 
@@ -93,12 +97,11 @@ class Refusals:
         """One report is under way at a time.  What it fails to tell is counted in the next."""
         found, left_out, self._unreported, self._left_out = self._unreported, self._left_out, Counter(), 0
         try:
-            users = (await self._services.client()).users
+            users = (await self._client()).users
             await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)
         except UnknownRequest:
             _log.debug("the leader is of 0.4.0, and takes no refusals for its audit log")
         except DFSError:
             self._left_out = min(self._left_out + left_out + found.total(), 1 << 31)
         self._timer = None
-        if self._unreported and not self._services.http.stopping:
-            self._timer = self._reactor.callLater(REPORT_AFTER, lambda: Deferred.fromCoroutine(self._report()))
+        self._report_later()

@@ -85,7 +85,7 @@ class Services:
         self.config, self.runtime = config, runtime
         self.memory = Memory(runtime.reactor, config.memory, ledger)
         self.ledger = self.memory.ledger
-        self.refusals = Refusals(self)
+        self.refusals = Refusals(runtime.reactor, self.client)
         self.observers: list[Callable[[Exchange], None]] = []
         self.listeners = 0
         self._client: Client | None = None

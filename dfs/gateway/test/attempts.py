@@ -2,6 +2,7 @@
 
 import json
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from botocore.exceptions import ClientError
 
@@ -10,13 +11,13 @@ TAGS = {"TagSet": [{"Key": "a", "Value": "b"}]}
 LIFECYCLE = {"Rules": [{"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "old/"}, "Expiration": {"Days": 9}}]}
 
 
-def statement(actions, *resources, effect="Allow", **more):
+def statement(actions: str, *resources: str, effect: str = "Allow", **more: Any) -> dict[str, Any]:
     """:param actions: without ``s3:``, with blanks between them."""
     named = [f"s3:{action}" for action in actions.split()]
     return {"Effect": effect, "Action": named, "Resource": [f"arn:aws:s3:::{each}" for each in resources], **more}
 
 
-def policy(*statements):
+def policy(*statements: dict[str, Any]) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 

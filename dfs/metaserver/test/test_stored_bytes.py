@@ -22,6 +22,7 @@ from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
+from dfs.protocol.messages.permits import Condition, NamedPolicy, Statement
 from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
 
@@ -78,6 +79,15 @@ class StoredBytesTests(SynchronousTestCase):
              "010001000175000000017400016b"),
         ):  # fmt: skip
             self.assertEqual(table_.codec.decode(bytes.fromhex(golden)), value)
+
+    def test_statements(self) -> None:
+        """Those of a policy follow the bytes of earlier releases."""
+        statement = Statement(True, 1, ("a/*",), True, (Condition("Bool", "k", ("v",)),), "l")
+        golden = (
+            "0100017000000000000000000000000101000000000000000100010003612f2a0100010004426f6f6c00016b000100017600016c00"
+        )
+        policy = NamedPolicy("p", statements=(statement,))
+        self.assertEqual(schema.NAMED_POLICIES.codec.decode(bytes.fromhex(golden)), policy)
 
     def test_released_log(self) -> None:
         """A log that commit 051896f9 wrote gives the state hash that it gave there, so a mixed cluster agrees."""
