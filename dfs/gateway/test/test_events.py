@@ -118,16 +118,16 @@ class RuleTests(EventCase):
             self.assertRaises(PermissionDenied, self.do, refused)
 
     def test_policies(self):
-        """Setting rules and listening are actions of their own."""
+        """Setting rules is an action of its own.  Listening comes with listing, unless it is denied."""
         self.do(self.fs.users.set_policy("p", policy(statement("ListBucket", "box")).encode()))
         login = self.do(self.fs.users.add("ann", policies=["p"]))
         keys = login.access_key_id, login.secret_access_key
-        for actions, expected in (
-            ("PutObject PutBucketPolicy", ("AccessDenied", b"403")),
-            ("PutBucketNotification", ("", b"403")),
-            ("ListenBucketNotification", ("AccessDenied", b"200")),
+        for actions, denied, expected in (
+            ("PutObject PutBucketPolicy", "DeleteObject", ("AccessDenied", b"200")),
+            ("PutBucketNotification", "ListenBucketNotification", ("", b"403")),
         ):
-            self.do(self.fs.users.set_policy("p", policy(statement(f"ListBucket {actions}", "box*")).encode()))
+            text = policy(statement(f"ListBucket {actions}", "box*"), statement(denied, "*", effect="Deny"))
+            self.do(self.fs.users.set_policy("p", text.encode()))
             self.wait(6.0)
             self.assertEqual((self.set(queue(), s3=self.boto(keys)), self.listen(keys=keys).value()[9:12]), expected)
 

@@ -127,6 +127,7 @@ class ConditionTests(RightsCase):
         self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
 
     def test_statements_stay_in_their_bucket(self):
+        """A pattern in the policy of one bucket opens no other, whatever client has stored it."""
         self.s3.create_bucket(Bucket="other")
         self.s3.put_object(Bucket="other", Key="a", Body=b"x")
         everything = m.Statement(False, m.Action.GET | m.Action.PUT, ("*",))
@@ -162,6 +163,7 @@ class PastTests(RightsCase):
         self.assertEqual(self.do(self.do(fs.at_deletion().open("box/a")).read()), b"x")
 
     def test_usual_policy_restores(self):
+        """Who may get, put and delete can bring a file back."""
         self.ann(*USUAL)
         fs, info = self.direct(self.login), self.do(self.fs.stat("box/a"))
         self.do(fs.delete("box/a"))
@@ -193,6 +195,7 @@ class GroupTests(RightsCase):
         self.assertEqual(self.do(self.users.groups()), [m.Group("team", (), ("keep", "readwrite"), True)])
 
     def test_mistakes(self):
+        """A group has only users and policies that exist, and never admin."""
         for error, key, word in (FileNotFound, "add", "b"), (BadRequest, "add", "admin"), (FileNotFound, "attach", "q"):
             self.assertRaises(error, self.do, self.users.change_group("team", create=True, **{key: word}))
         self.assertRaises(FileNotFound, self.do, self.users.change_group("team", disabled=True))

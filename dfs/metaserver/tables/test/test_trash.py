@@ -6,6 +6,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.tables.trash import list_trash
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.messages import DeleteFile, ListTrash, RestoreFile, Right, Rule, TrashOrder, User
+from dfs.protocol.rights.judge import Principal
 
 ADMIN = User("admin", admin=True)
 
@@ -28,7 +29,7 @@ class ListingTests(SynchronousTestCase):
         pages = []
         while not pages or pages[-1].token:
             request = ListTrash(pages[-1].token if pages else b"", limit, order, prefix)
-            pages.append(list_trash(self.bench.machine.store, request, user))
+            pages.append(list_trash(self.bench.machine.store, request, Principal(user)))
         return pages
 
     def test_orders(self):

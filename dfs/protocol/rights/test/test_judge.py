@@ -142,6 +142,7 @@ class JudgeTests(SynchronousTestCase):
             self.assertEqual(principal([[usual, Statement(True, denied, ("*",))]]).allows(past, "a/x"), expected)
 
     def test_operators(self):
+        """A negated one holds for an absent key, and a value that cannot be compared is not known."""
         values = values_of(Facts("2001:db8::1", True), "ann", 1_800_000_000_000) | {f"{TAG}n": "7", f"{TAG}s": "x"}
         for operator, key, wanted, expected in (
             ("IpAddress", ADDRESS, "2001:db8::/32", True),
