@@ -14,4 +14,4 @@ Rooms, from the ground up (an arrow only ever points down)::
 doc/architecture.md follows one chunk through all of them.
 """
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
