@@ -12,6 +12,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import io
+import os
 import select
 import sys
 import time
@@ -80,8 +81,9 @@ class Client:
             request_checksum_calculation="when_required",
             response_checksum_validation="when_required",  # wrong bytes are for the judge
         )
+        session = boto3.Session(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
         self._gateways = [
-            boto3.client("s3", "us-east-1", endpoint_url=f"http://{address(host)}:9000", config=config)
+            session.client("s3", "us-east-1", endpoint_url=f"http://{address(host)}:9000", config=config)
             for host in HOSTS[:-1]
         ]
 

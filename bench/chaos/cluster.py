@@ -70,7 +70,7 @@ class Cluster(Laboratory):
     def build(self) -> None:
         """After ``make_hosts``."""
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
-        self.environment |= SETTINGS | {"PYTHONPATH": str(ROOT)}
+        self.environment |= SETTINGS | {"PYTHONPATH": str(ROOT), "AWS_EC2_METADATA_DISABLED": "true"}
         far_disk = str(self.disk("far").path)
         far = self.start(["--processes", "1", far_disk], self.on(CLIENT), **self._home("far"))
         self.at_end(self.kill_machines, Machine("far", CLIENT, [], far))
