@@ -11,7 +11,7 @@ Rooms, from the ground up (an arrow only ever points down)::
     dfs.kv
     dfs.disk | dfs.runtime | dfs.codec
 
-doc/architecture.md follows one chunk through all of them.
+doc/internals/architecture.md follows one chunk through all of them.
 """
 
 __version__ = "0.5.0"

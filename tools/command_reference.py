@@ -1,4 +1,4 @@
-"""Write doc/commands.md, the reference of the `dfs` command, from its parsers: `make docs` runs this."""
+"""Write doc/reference/commands.md, the reference of the `dfs` command, from its parsers: `make docs` runs this."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dfs.cli.flags import common, parser_of
 from dfs.cli.parse import EPILOGUE
 from dfs.cli.table import GROUPS, Row, load
 
-PAGE = Path(__file__).parents[1] / "doc" / "commands.md"
+PAGE = Path(__file__).parents[1] / "doc" / "reference" / "commands.md"
 HEAD = """# Commands
 
 Every command of `dfs`. `dfs --help` lists the everyday ones, `dfs --help all` all of them, and `dfs COMMAND --help`

@@ -1,4 +1,4 @@
-"""Say which tests show that a line of doc/failures.md holds.
+"""Say which tests show that a line of doc/internals/failures.md holds.
 
     python tools/failures.py LINE...     the tests of these lines, such as S11 or R14
     python tools/failures.py             how many tests each line has; 1 where a test names a line that is not there
@@ -56,14 +56,14 @@ def main() -> int:
     for name, text in tests_of_tree():
         for line in lines_named(text):
             tests[line].append(name)
-    promises = dict(PROMISE.findall((ROOT / "doc" / "failures.md").read_text(encoding="utf-8")))
+    promises = dict(PROMISE.findall((ROOT / "doc/internals/failures.md").read_text(encoding="utf-8")))
     for line in sys.argv[1:]:
         print(f"{line}: {promises.get(line, 'no such line')}", *tests[line], sep="\n  ")
     if not sys.argv[1:]:
         print("\n".join(f"{line}  {len(tests[line]):3} tests  {promise}" for line, promise in promises.items()))
     unknown = {name for line in tests.keys() - promises.keys() for name in tests[line]}
     if unknown:
-        print("These tests name a line that doc/failures.md does not have:", *sorted(unknown), sep="\n  ")
+        print("These tests name a line that doc/internals/failures.md does not have:", *sorted(unknown), sep="\n  ")
     return 1 if unknown else 0
 
 

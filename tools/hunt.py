@@ -5,8 +5,9 @@
 
 `make planted` proves that the test named by a patch goes red.  This tells more: every layer that tries the core, or
 the whole cluster, is let loose on the patched copy, whether or not it is the one named (of the system: up to the first
-that finds it), and the test that is named where all of them miss it.  It prints what the tables of doc/testing.md are
-made of; the exit code is 1 where a bug is found by none.  Rows are kept in .build/hunt/ as they are found, so that a
+that finds it), and the test that is named where all of them miss it.  It prints the data for
+doc/internals/testing.md; the exit code is 1 where a bug is found by none.
+Rows are kept in .build/hunt/ as they are found, so that a
 hunt that was ended goes on with ``--resume``.
 """
 

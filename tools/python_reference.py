@@ -1,4 +1,4 @@
-"""Write doc/python.md, the reference of the Python API, from the signatures and docstrings: `make docs` runs this."""
+"""Write doc/reference/python.md from the signatures and docstrings of the API: `make docs` runs this."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages import FileInfo, Source
 from dfs.protocol.values import Lock, Properties
 
-PAGE = Path(__file__).resolve().parent.parent / "doc" / "python.md"
+PAGE = Path(__file__).resolve().parent.parent / "doc" / "reference" / "python.md"
 VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
 VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended, FileEvent)
 VALUES += (results.SyncResult, results.Mismatch, mirrors.MirrorStatus, results.RoundResult, results.CheckResult)
@@ -107,7 +107,7 @@ def sections() -> Iterator[str]:
 
 
 def page() -> str:
-    """The text of doc/python.md."""
+    """The text of doc/reference/python.md."""
     return "\n".join(sections()) + "\n"
 
 

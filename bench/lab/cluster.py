@@ -1,4 +1,4 @@
-"""A cluster set up as doc/install.md says: metadata on hosts 1 to 3, chunks on 1 to 4, the client on 5."""
+"""A cluster set up as doc/by-hand.md says: metadata on hosts 1 to 3, chunks on 1 to 4, the client on 5."""
 
 from __future__ import annotations
 

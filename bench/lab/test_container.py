@@ -78,7 +78,7 @@ class ImageTests(EngineCase):
         (self.project / "compose.yaml").write_text((ROOT / "compose.yaml").read_text())
         self.must("docker", "tag", IMAGE, built := f"{self.project.name}-dfs")
         self.addCleanup(self.attempt, "docker", "rmi", "--force", built)
-        start, _, _, use, *_ = re.findall(r"(?ms)^```\w*\n(.*?)^```", (ROOT / "README.md").read_text())
+        _, _, start, use, *_ = re.findall(r"(?ms)^```\w*\n(.*?)^```", (ROOT / "README.md").read_text())
         lines = re.sub(r"(?m)^aws .*", "", f"shopt -s expand_aliases\n{start}{use}echo $AWS_ENDPOINT_URL")
         typed = self.must("bash", "-eo", "pipefail", "-c", lines, folder=self.project)
         self.assertRegex(typed, rf"(?s)hello\n.*`docker compose up -d`.*{URL}/_console/#login=.*\n{URL}$")

@@ -1,6 +1,6 @@
 """Give a user random IAM policies at `dfs serve` and at MinIO, send both the same requests, and compare the answers.
 
-It fails if they differ in a way that doc/security.md does not explain.  It needs MinIO and `mc`.  With --rates it
+It fails if they differ in a way that doc/from-minio.md does not explain.  It needs MinIO and `mc`.  With --rates it
 measures what ten statements cost.
 """
 

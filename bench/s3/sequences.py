@@ -1,7 +1,7 @@
 """Send the seeded S3 calls of dfs/gateway/test/model.py to `dfs serve` and to MinIO, and compare both with the model.
 
 A sequence ends once a bucket holds something else than the model.  So there is a second round without the calls after
-which MinIO's does.  It fails if dfs differs at all, or MinIO in a way that doc/import.md does not explain.
+which MinIO's does.  It fails if dfs differs at all, or MinIO in a way that doc/from-minio.md does not explain.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""How long the jobs of `dfs serve` take beside tables with 20 million files.  Prints the table of doc/limits.md.
+"""How long the jobs of `dfs serve` take beside tables with 20 million files.
+
+Prints the table of doc/internals/scale.md.
 
 Uploads would take a day, so the rows are written straight into the tables of the stopped members.  The files are empty:
 each has two records and no chunk.  An upload is tried ten times a second during each job, and the longest one is shown.

@@ -1,4 +1,6 @@
-"""How long `dfs undo` takes for a million deleted files, and how much memory.  Prints the figures of doc/limits.md.
+"""How long `dfs undo` takes for a million deleted files, and how much memory.
+
+Prints the figures of doc/internals/scale.md.
 
 One empty file is stored in `dfs serve` on one folder, and deleted.  Copies of its rows are written straight into the
 tables of the stopped member, as if an hour of their time in the trash had passed.  All else is the real service.

@@ -1,4 +1,4 @@
-"""Following the feed of a folder: its changes in order, as they happen (doc/watch.md)."""
+"""Following the feed of a folder: its changes in order, as they happen (doc/events.md)."""
 
 from __future__ import annotations
 

@@ -19,5 +19,5 @@
 Each knows only those below it.  Beside them are blocks (a chunk's bytes cut into checksummed blocks), digests
 (of bytes and of inventories), and backup_file and lineage (of the metadata).
 ``messages_*`` are the paths of version 0.1.
-doc/protocol.md is the specification; `python tools/reference.py messages` prints the fields.
+doc/internals/protocol.md is the specification; `python tools/reference.py messages` prints the fields.
 """

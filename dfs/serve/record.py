@@ -37,7 +37,7 @@ KEY_FILES = both(KEY_FILE)
 UNKNOWN_EPOCH = -1
 KEEP = (
     "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
-    "otherwise keep it as it is, and see doc/recovery.md"
+    "otherwise keep it as it is, and see doc/something-is-wrong.md"
 )
 """What to do with a disk that has files and no usable record. It may hold their only copies."""
 

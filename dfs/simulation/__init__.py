@@ -10,7 +10,7 @@ The production code runs unmodified; only what it is given (clock, network, disk
     faults/      the faults that are drawn from a seed
     checks/      what must hold: Raft's properties, durability, replicas, no logged error
     workload/    what clients do, and what a seed draws
-    scenarios/   scripted scenarios, by the line of doc/failures.md that they show
+    scenarios/   scripted scenarios, by the line of doc/internals/failures.md that they show
     serve/       machines that run `dfs serve`, with drives that fail, return and are replaced
     mirror/      two clusters and a mirror between them, with wrong clocks
     events       bucket notifications, with gateways that are killed and a receiver that fails

@@ -1,4 +1,4 @@
-"""The documents tell what is there: links and settings."""
+"""The documents tell what is there: links and settings.  The manual stays small."""
 
 from __future__ import annotations
 
@@ -51,6 +51,16 @@ class LinkTests(SynchronousTestCase):
             "# A title: yes\n[a](#a-title-yes) [b](no.md) [c](#no) [d](https://x.example)\n```\n[e](no)\n```\n"
         )
         self.assertEqual(broken_links(page), ["no.md", "#no"])
+
+
+class SizeTests(SynchronousTestCase):
+    """The pages for users, doc/*.md."""
+
+    def test_an_owner_can_hold_the_manual(self) -> None:
+        """It has at most 28 pages and 250 KB. A new subject joins a page, and its details go to doc/internals/."""
+        sizes = [page.stat().st_size for page in (ROOT / "doc").glob("*.md")]
+        self.assertLessEqual(len(sizes), 28)
+        self.assertLessEqual(sum(sizes), 250_000)
 
 
 class SettingsTests(SynchronousTestCase):

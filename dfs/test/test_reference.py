@@ -20,13 +20,13 @@ class ReferenceTests(SynchronousTestCase):
             self.assertIn(f"{code:#04x} {entry.cls.__name__}", printed["messages"])
 
     def test_command_reference(self) -> None:
-        """doc/commands.md is what the commands declare (`make docs` writes it), and every argument is explained."""
+        """The reference is what the commands declare (`make docs` writes it), and every argument is explained."""
         tool = runpy.run_path(str(ROOT / "tools" / "command_reference.py"))
         lines = tool["page"]().splitlines()
         self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), lines)
         self.assertEqual([line for line in lines if line.endswith("|  |")], [])
 
     def test_python_reference(self) -> None:
-        """doc/python.md is what the code declares; `make docs` writes it anew."""
+        """doc/reference/python.md is what the code declares; `make docs` writes it anew."""
         tool = runpy.run_path(str(ROOT / "tools" / "python_reference.py"))
         self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), tool["page"]().splitlines())

@@ -442,7 +442,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         reason = "Files that were deleted may be among them. Delete again what you do not want."
         return [Advice("Add the files that they belong to.", reason, (("dfs", "rebuild"),))]
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
-        how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/machines.md)"
+        how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/by-hand.md)"
         return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]
     return [CURES[kind]] if kind in CURES else []
 

@@ -1,4 +1,4 @@
-"""What the command and the gateway both know of OpenID Connect (doc/sso.md).
+"""What the command and the gateway both know of OpenID Connect (doc/security.md).
 
 ::
 

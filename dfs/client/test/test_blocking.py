@@ -129,7 +129,7 @@ class SameCallsTests(SynchronousTestCase):
     """The three clients."""
 
     def test_same_calls(self) -> None:
-        """`api`, `blocking` and `aio` offer the same calls, apart from those that doc/python.md names."""
+        """`api`, `blocking` and `aio` offer the same calls, apart from those that doc/reference/python.md names."""
 
         def calls(cls: type) -> set[str]:
             return {name for name in dir(cls) if not name.startswith("_")}

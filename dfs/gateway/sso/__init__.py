@@ -1,4 +1,6 @@
-"""Temporary keys and single sign-on (doc/sso.md).  The gateway finds out who somebody is; metadata decides the rights.
+"""Temporary keys and single sign-on (doc/security.md).
+
+The gateway finds out who somebody is; metadata decides the rights.
 
 sts         AssumeRole, AssumeRoleWithWebIdentity and GetCallerIdentity
 flows       signing in: by an authorization code, or by the device flow

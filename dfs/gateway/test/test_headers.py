@@ -48,11 +48,11 @@ class ModelTests(SynchronousTestCase):
         self.assertEqual(overlooked, set())
 
     def test_table_of_operations(self):
-        """doc/s3.md names every operation of botocore's model once, and says rightly whether it is refused."""
+        """The manual names every operation of botocore's model once, and says rightly whether it is refused."""
         model = botocore.session.get_session().get_service_model("s3")
-        rows = re.findall(
-            r"^\| (works|refused) \| (.*?) \|", (Path(dfs.__file__).parents[1] / "doc/s3.md").read_text(), re.MULTILINE
-        )
+        doc = Path(dfs.__file__).parents[1] / "doc"
+        text = (doc / "s3.md").read_text() + (doc / "internals/gateway.md").read_text()
+        rows = re.findall(r"^\| (works|refused) \| (.*?) \|", text, re.MULTILINE)
         told = sorted((name, outcome) for outcome, names in rows for name in names.split(", "))
         ours = {name for name, _ in api.OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
         ours |= {"GetBucketNotification", "PutBucketNotification"}

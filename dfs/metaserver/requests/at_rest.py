@@ -52,7 +52,7 @@ class AtRestRequests:
         if plain := [name for name, disk in disks if disk is not None and not disk.encrypted]:
             raise BadRequest(
                 f"these chunk servers have disks that are not encrypted: {', '.join(plain[:NAMED])}",
-                hint="convert them as doc/encryption.md says; on dm-crypt, start them with --disk-is-encrypted yes",
+                hint="convert them as doc/security.md says; on dm-crypt, start them with --disk-is-encrypted yes",
             )
         if unknown := [name for name, disk in disks if disk is None]:
             raise BadRequest(

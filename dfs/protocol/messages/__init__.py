@@ -38,8 +38,8 @@
     rights    the terms in which the table states rights
 
 Requests are imperative, answers are nouns.  Times are cluster time in milliseconds; sizes and offsets are bytes;
-``None`` in an optional field means "not known" or "not given".  `make docs` prints them all; doc/protocol.md is the
-specification.
+``None`` in an optional field means "not known" or "not given".  `make docs` prints them all;
+doc/internals/protocol.md is the specification.
 """
 
 from dfs.protocol.messages.audit import *

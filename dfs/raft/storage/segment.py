@@ -121,6 +121,6 @@ def corrupt(path: str, offset: int, reason: str) -> StorageCorrupt:
     """The sentence for the operator."""
     return StorageCorrupt(
         f"{path} at offset {offset}: {reason}. Synced data was lost, so this member must not vote with this folder. "
-        "The other members hold the entries. Keep the folder for inspection, check the disk, and see doc/machines.md "
+        "The other members hold the entries. Keep the folder for inspection, check the disk, and see doc/by-hand.md "
         "to replace the member."
     )

@@ -1,4 +1,4 @@
-"""Scripted scenarios, by the line of doc/failures.md that they show: ``SCENARIOS["S24"]``.
+"""Scripted scenarios, by the line of doc/internals/failures.md that they show: ``SCENARIOS["S24"]``.
 
 ::
 

@@ -38,7 +38,7 @@ SETTLE = 120.0
 class Scenario:
     """A scripted scenario.
 
-    :ivar line: the line of doc/failures.md that it shows (``S24``).
+    :ivar line: the line of doc/internals/failures.md that it shows (``S24``).
     :ivar script: what happens.
     :ivar heals: whether the cluster must become whole at the end.
     :ivar expected: classes of logged failures that the scenario causes on purpose.

@@ -97,7 +97,7 @@ class MinioTests(GuideCase):
             set(named),
             {"dfs: s3://logs has settings that are not copied: versioning and old versions, lifecycle rules"},
         )
-        self.assertIn(named[0], (DOC / "sync.md").read_text("utf-8"))
+        self.assertIn(named[0], (DOC / "files.md").read_text("utf-8"))
         self.assertEqual([each["Name"] for each in ours.list_buckets()["Buckets"]], ["empty", "logs", "photos"])
         self.assertEqual(*(side.head_object(Bucket="photos", Key="gone")["LastModified"] for side in (ours, minio)))
         minio.delete_object(Bucket="photos", Key="gone")

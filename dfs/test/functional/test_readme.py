@@ -11,6 +11,7 @@ from dfs.test.functional.served import ServeCase
 from dfs.test.pieces import ROOT
 
 BLOCK = re.compile(r"^```(sh|python)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+SET_UP = "python3 tools/bootstrap.py && .venv/bin/"  # `make test` has done that already
 
 
 class PageCase(ServeCase):
@@ -24,7 +25,7 @@ class PageCase(ServeCase):
             "AWS_EC2_METADATA_DISABLED": "true",
             "BROWSER": "true",
         }
-        program, command, *words = shlex.split(first, comments=True)
+        program, command, *words = shlex.split(first.removeprefix(SET_UP), comments=True)
         self.assertEqual((program, command), ("dfs", "serve"))
         self.serving(self.start(words))
         shell = "".join(text for kind, text in blocks if kind == "sh")

@@ -1,4 +1,4 @@
-"""All metadata of real processes is killed and its folders deleted; the script of doc/recovery.md restores it."""
+"""All metadata of real processes is killed and its folders deleted; the script of doc/by-hand.md restores it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
 
 MIB = 1 << 20
-GUIDE = Path(__file__).parents[3] / "doc" / "recovery.md"
+GUIDE = Path(__file__).parents[3] / "doc" / "by-hand.md"
 MARK = "<!-- script: restore from chunks -->\n```\n"
 
 

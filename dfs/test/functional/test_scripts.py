@@ -1,4 +1,4 @@
-"""The scripts of doc/machines.md are carried out as they are written."""
+"""The scripts of doc/by-hand.md are carried out as they are written."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
 
 MIB = 1 << 20
-GUIDE = Path(__file__).parents[3] / "doc" / "machines.md"
+GUIDE = Path(__file__).parents[3] / "doc" / "by-hand.md"
 
 
 def script(name: str) -> str:

@@ -40,7 +40,7 @@ SEGMENT_GOLDEN = "01444647 00000003 000102030405060708090a0b0c0d0e0f 31323334353
 
 class RecordTests(SynchronousTestCase):
     def test_golden(self) -> None:
-        """The bytes of both heads are those of doc/formats.md (S39)."""
+        """The bytes of both heads are those of doc/internals/formats.md (S39)."""
         body = bytes.fromhex(GOLDEN)
         self.assertEqual(segment_format.encode_head(HEAD), (body + crc32c(body).to_bytes(4, "big")).ljust(BODY, b"\0"))
         body = bytes.fromhex(SEGMENT_GOLDEN)

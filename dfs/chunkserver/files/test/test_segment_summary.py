@@ -59,7 +59,7 @@ class SummaryTests(PackedCase):
         return self.held()
 
     def test_golden(self) -> None:
-        """The bytes are those of doc/formats.md (S39)."""
+        """The bytes are those of doc/internals/formats.md (S39)."""
         body = bytes.fromhex(GOLDEN)
         content = body + crc32c(body).to_bytes(4, "big")
         self.assertEqual(segment_summary.encode(SAMPLE, b"12345678"), content)

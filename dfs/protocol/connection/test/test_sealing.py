@@ -41,7 +41,7 @@ def ends(here, there):
 
 class HelloTests(SynchronousTestCase):
     def test_as_documented(self):
-        """A dialer that follows doc/protocol.md with noiseprotocol logs in, and reads a sealed frame."""
+        """A dialer that follows doc/internals/protocol.md with noiseprotocol logs in, and reads a sealed frame."""
         dialer, listener = login()
         prologue = frame_of(dialer.start()).body[:-48]
         theirs = other_side(True, SECRET, prologue)

@@ -1,4 +1,7 @@
-"""A test for each scripted scenario, in a class for each line of doc/failures.md: ``S05.test_below_the_quorum``."""
+"""A test for each scripted scenario, in a class for each line of doc/internals/failures.md.
+
+An example is ``S05.test_below_the_quorum``.
+"""
 
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.test.case import ScenarioCase, name_of_test
