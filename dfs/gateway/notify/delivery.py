@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import html
+import io
 import json
 import os
 import signal
@@ -15,7 +16,8 @@ from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import Any
+from socket import socket
+from typing import Any, cast
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from dfs import __version__
@@ -66,9 +68,11 @@ class Webhook:
     """
 
     def __init__(self, address: str, token: bytes = b"") -> None:
-        self._connection, self._path, self._headers = _prepare(urlsplit(address))
+        self._connection, self._path, self._headers = _prepare(url := urlsplit(address))
         if token:
             self._headers["Authorization"] = token.decode() if b" " in token else f"Bearer {token.decode()}"
+        fields = {"Host": url.netloc.rpartition("@")[2], **self._headers, **JSON_HEADERS, "Content-Length": ""}
+        self._head = "\r\n".join([f"POST {self._path} HTTP/1.1", *map(": ".join, fields.items())]).encode()
 
     def post(self, documents: Iterable[dict[str, Any]], seconds: float = 0.0) -> tuple[int, str]:
         end, count = time.monotonic() + seconds, 0
@@ -102,13 +106,44 @@ class Webhook:
         return self._exchange(body)
 
     def _exchange(self, body: bytes) -> str:
-        self._connection.request("POST", self._path, body, self._headers | JSON_HEADERS)
-        with self._connection.getresponse() as response:
+        """One send and one receive for the usual answer.  The requests of http.client cost several times as much."""
+        if self._connection.sock is None:
+            self._connection.connect()
+        connection = self._connection.sock
+        connection.sendall(b"%s%d\r\n\r\n%s" % (self._head, len(body), body))
+        if _is_whole_success(received := connection.recv(MAX_ANSWER)):
+            return ""
+        with HTTPResponse(cast("socket", _Answer(received, connection))) as response:
+            response.begin()
             if not response.will_close:
                 response.read(MAX_ANSWER)
-            if not response.isclosed():
+            if response.will_close or not response.isclosed():
                 self.close()
         return _outcome(response)
+
+
+def _is_whole_success(received: bytes) -> bool:
+    """Whether this is all of a 2xx answer that leaves the connection open."""
+    head, blank, body = received.lower().partition(b"\r\n\r\n")
+    if not (blank and head.startswith(b"http/1.1 2")) or b"close" in head or b"chunked" in head:
+        return False
+    return b"\r\ncontent-length: %d\r\n" % len(body) in head + b"\r\n" or (head[9:12], body) == (b"204", b"")
+
+
+class _Answer(io.RawIOBase):
+    """Stands for the socket of an HTTPResponse whose first bytes were received already."""
+
+    def __init__(self, received: bytes, connection: socket) -> None:
+        self._received, self._connection = io.BytesIO(received), connection
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self._received.readinto(buffer) or self._connection.recv_into(buffer)
 
 
 def user_agent(host: str) -> str:

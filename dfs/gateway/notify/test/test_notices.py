@@ -227,6 +227,14 @@ class WebhookTests(SynchronousTestCase):
         receiver.status = 500
         self.assertEqual(webhook.post([{}, {}], 60.0), (0, "it answered 500 Internal Server Error"))
 
+    def test_whole_answers(self):
+        """Only a complete success on a connection that stays is taken without parsing."""
+        whole = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+        self.assertTrue(all(map(delivery._is_whole_success, (whole, b"HTTP/1.1 204 No Content\r\n\r\n"))))
+        changes = (b"200", b"500"), (b"1.1", b"1.0"), (b"OK", b"OK\r\nConnection: close"), (b": 2", b": 20")
+        others = [whole[:length] for length in range(len(whole))] + [whole.replace(*each) for each in changes]
+        self.assertEqual(list(filter(delivery._is_whole_success, others)), [])
+
     def test_probe(self):
         """A test posts nothing to a target of events, and fails only if it is away or refuses the token."""
         receiver = Receiver(self)
