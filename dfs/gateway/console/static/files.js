@@ -155,14 +155,18 @@ class PresentFolder extends Folder {
   }
 
   mainButtons() {
-    const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange: () => {
-      this.store([...chooser.files].map((file) => [file.name, file]));
-      chooser.value = "";
-    } });
+    const onchange = ({ target }) => {
+      this.store([...target.files].map((file) => [file.webkitRelativePath || file.name, file]));
+      target.value = "";
+    };
+    const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange });
+    const folderChooser = h("input", { type: "file", webkitdirectory: true, hidden: true, onchange });
     const create = () => newFolder(this.folder, (made) => (location.hash = folderLink(made)));
     return [
       chooser,
+      folderChooser,
       button(this.folder ? "New folder" : "New bucket", create),
+      button("Upload folder", () => folderChooser.click()),
       button("Upload", () => chooser.click(), "primary"),
     ];
   }

@@ -135,6 +135,14 @@ class FilesTests(BrowserCase):
             self.press(link, "link")
         self.sees("h1", f"Files / family / {MARKUP}")
         self.sees("table", "day 1/")
+        Path(self.folder, "trip", "day 2").mkdir(parents=True)
+        Path(self.folder, "trip", "day 2", "note").write_text("rain")
+        with self.page.expect_file_chooser() as chooser:
+            self.press("Upload folder")
+        chooser.value.set_files(Path(self.folder, "trip"))
+        self.sees("table", "trip/")
+        self.assertEqual(self.dfs("cat", f"family/{MARKUP}/trip/day 2/note"), "rain")
+        self.press("Close")
 
     def long_folder(self):
         Path(self.folder, "many").mkdir()
