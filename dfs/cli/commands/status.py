@@ -17,8 +17,8 @@ from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import disk_state, look
 from dfs.client.errors import Unavailable
-from dfs.client.health import Advice, Health, Problem
-from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, WAIT
+from dfs.client.health import Advice, Health, Problem, Tone
+from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, needs_owner
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, rounded
@@ -202,15 +202,29 @@ def _servers(document: dict[str, Any]) -> list[str]:
     return lines
 
 
-def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) -> str:
-    """The verdict, the problems, the disks, and then the rest.  The first two lines tell whether to act."""
-    verdict = health.verdict
-    problems = sum([each.text for each in problem.advice] != [WAIT.text] for problem in health.problems)
-    action = f"{count(problems, 'problem')} need{'s' * (problems == 1)} you." if problems else "Nothing needs you now."
-    action += " What is listed below heals by itself." if health.problems and not problems else ""
-    lines = [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
+def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
+    """What happened, whether to act, how the files stand, and what to type; then the other problems.
+
+    Scripts look for the words "PROBLEM" and "needs you"."""
+    verdict, urgent = health.verdict, list(filter(needs_owner, health.problems))
+    action = f"{count(len(urgent), 'problem')} need{'s' * (len(urgent) == 1)} you."
+    action = action if urgent else "Nothing needs you now."
+    if not health.problems:
+        return [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
+    candidates = urgent or health.problems
+    first = next((each for each in candidates if each is verdict.problem), candidates[0])
+    lines = list(filter(None, (problem_lines(first)[0], action, printable(verdict.beside(first)))))
+    lines += _labelled("to do", [line for each in first.advice for line in _advice_lines(each, cluster)])
     for problem in health.problems:
-        lines += ["", *problem_lines(problem, cluster)]
+        lines += [] if problem is first else ["", *problem_lines(problem, cluster)]
+    return lines
+
+
+def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) -> str:
+    """The summary, the disks, and then the rest.  Advice comes early if it is all there is to do about a trouble."""
+    advice = advice_lines(health, cluster)
+    early, late = ([], advice) if health.problems or health.verdict.tone is Tone.WELL else (advice, [])
+    lines = [*summary_lines(health, cluster), *early]
     if health.layout.disks:
         lines += ["", _disk_table(health.layout)]
     markers = "; created buckets and folders count too" if health.files else ""
@@ -225,8 +239,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     lines += exposure_lines(document)
     if document.get("at_rest"):
         lines.append(f"disks   {AT_REST}")
-    lines += advice_lines(health, cluster)
-    return "\n".join([*lines, "", *_servers(document)])
+    return "\n".join([*lines, *late, "", *_servers(document)])
 
 
 def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, Any]:

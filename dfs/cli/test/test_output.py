@@ -318,7 +318,7 @@ class StatusTests(SynchronousTestCase):
         """What lies on a server that is silent is doubtful at once, not only when the server counts as dead."""
         leading = view("meta-1", "leader", 4, "meta-1", 11)
         leading = evolve(leading, chunk_servers=(evolve(leading.chunk_servers[0], free=1 << 30),))
-        self.assertRegex(shown_status([leading]), "^chunk-1 is silent")
+        self.assertRegex(shown_status([leading]), "^PROBLEM look.*\n.*\nchunk-1 is silent")
         alive = evolve(leading.chunk_servers[0], state=NodeState.ALIVE)
         self.assertNotIn("silent", shown_status([evolve(leading, chunk_servers=(alive,))]))
 

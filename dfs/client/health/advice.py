@@ -16,7 +16,7 @@ from posixpath import dirname
 
 from attrs import evolve
 
-from dfs.client.health.answer import Advice
+from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter
 from dfs.client.health.room import fitting, tables_length
@@ -101,6 +101,11 @@ ERASED = {
 
 def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
     return tuple(dict.fromkeys(lines))[:MAX_COMMANDS]
+
+
+def needs_owner(problem: Problem) -> bool:
+    """Whether waiting is not enough."""
+    return [each.text for each in problem.advice] != [WAIT.text]
 
 
 def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:

@@ -84,12 +84,18 @@ class Verdict:
     """What matters most, in ``headline``, and the next few sentences.
 
     :ivar problem: the one that the headline tells of, if any.
+    :ivar safety: how the files stand, as far as ``problem`` does not say it.  Empty without a problem.
     """
 
     tone: Tone
     headline: str
     detail: str = ""
     problem: Problem | None = None
+    safety: str = ""
+
+    def beside(self, problem: Problem) -> str:
+        """How the files stand, for a reader who has just read ``problem``."""
+        return self.safety if problem is self.problem else joined(self.headline, self.detail)
 
 
 @frozen

@@ -11,7 +11,7 @@ from dfs.client.health.layout import Layout
 from dfs.client.health.problems import NOT_SERVED, problems
 from dfs.client.health.room import can_upload, room
 from dfs.client.health.survival import can_read, survival
-from dfs.client.health.verdict import further_advice, verdict
+from dfs.client.health.verdict import STILL_STORED, further_advice, verdict
 from dfs.client.health.words import joined
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
@@ -54,5 +54,5 @@ def unreachable(last: Health | None, why: str) -> Health:
     layout = evolve(layout, members=tuple(evolve(member, is_up=False) for member in layout.members))
     todo = tuple(advice.reach_cluster(layout, why))
     problem = Problem(ProblemKind.NO_LEADER, "", Tone.MISSING, "The cluster does not answer.", NOT_SERVED, todo)
-    said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, "Stored files stay on the disks."), problem)
+    said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, STILL_STORED), problem, STILL_STORED)
     return Health(said, (problem,), layout, last.cluster_id if last else "", can_read=False, can_upload=False)

@@ -31,6 +31,7 @@ FOR_CAUSE = {
     TrashCause.SETTING: "because of a limit that was set",
 }
 NOT_SERVED = "No file can be read or stored."
+CHECKING = "The files are being checked."
 
 
 def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, ...]:
@@ -43,7 +44,7 @@ def _loss(facts: Facts, can_read: bool | None) -> str:
     if awaited(facts):
         return "Some files cannot be read now."
     if can_read is not False:
-        return "No file is lost." if can_read else "The files are being checked."
+        return "No file is lost." if can_read else CHECKING
     if (lost := lost_files(facts)) is None:
         return "Some files cannot be read."
     files = count(lost.present, "file") if lost.present else count(lost.past, "deleted or replaced file")

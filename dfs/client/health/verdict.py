@@ -8,6 +8,7 @@ from __future__ import annotations
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
 from dfs.client.health.facts import Facts
+from dfs.client.health.problems import CHECKING
 from dfs.client.health.survival import awaited, further, limits
 from dfs.client.health.words import count, joined, rounded
 from dfs.disk.probe import DiskState
@@ -22,6 +23,7 @@ NEWS = (
 """The problems that matter more to an owner than what the files survive."""
 
 LESS_SAFE = "Some files are less safe than they should be."
+STILL_STORED = "Stored files stay on the disks."
 
 
 def verdict(facts: Facts, health: Health) -> Verdict:
@@ -29,12 +31,12 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     news = next((each for each in health.problems if each.kind in NEWS or facts.leader is None), None)
     if news is not None and facts.leader is None:
         headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
-        return Verdict(news.tone, headline, joined(why, "Stored files stay on the disks."), news)
+        return Verdict(news.tone, headline, joined(why, STILL_STORED), news, STILL_STORED)
     shortage, doubt = _shortage(facts), _doubt(facts)
     readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
     if news is not None and health.is_read_only:
-        lacking = (each.summary for each in health.problems if each is not news)
-        return Verdict(news.tone, news.summary, joined(news.effect, readable, *lacking), news)
+        files = joined(readable, *(each.summary for each in health.problems if each is not news))
+        return Verdict(news.tone, news.summary, joined(news.effect, files), news, files)
     if news is not None and not (shortage and news.tone is Tone.DOUBT):
         headline, effect = _split(news)
         is_whole = not shortage and health.survives is not None and health.can_read
@@ -42,7 +44,9 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
             safety = (readable, *safety[:1], _age(facts) if safety else "")
         progress = "" if health.can_read is False else _progress(facts, news)  # what cannot be read does not heal
-        return Verdict(news.tone, headline, joined(effect, shortage, progress, *safety), news)
+        files = joined(shortage, progress, *safety)
+        unsaid = "" if any(safety) or _tells_of_loss(news) else readable or CHECKING
+        return Verdict(news.tone, headline, joined(effect, files), news, joined(unsaid, files))
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage
@@ -50,6 +54,11 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     if doubt:
         return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
     return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
+
+
+def _tells_of_loss(problem: Problem) -> bool:
+    """Whether its own sentences say if files are lost."""
+    return problem.tone is Tone.MISSING and problem.kind in (Kind.DISK, Kind.MACHINE, Kind.TOO_OLD, Kind.UNREADABLE)
 
 
 def _split(problem: Problem) -> tuple[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, fail
@@ -20,7 +21,7 @@ from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
 from dfs.client.health.advice import START_SERVE
 from dfs.client.health.judge import judge
-from dfs.client.health.test.clusters import served
+from dfs.client.health.test.clusters import COPIES, ONE, served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, Status
 from dfs.runtime.errors import NameNotFound
@@ -41,6 +42,36 @@ class TextTests(SynchronousTestCase):
             (("full", "full"), {}, "uploads are refused"),
         ):
             self.assertEqual(stored(judge(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}")
+
+    def test_first_five_lines(self) -> None:
+        """In trouble they say what happened, how the files stand and what to do, and no sentence twice."""
+        document = {"leader": None, "said_to_lead": None, "term": 1, "debt": {}, "meta": [], "gateways": []}
+        mirror, sick = (Alarm("mirror", "m", "the mirror m is late"),), (Alarm("disk", "nasa-4", "it is slow"),)
+        machine = {"hosts": "aabc", "seats": (0, 2, 3), "silent": [0]}
+        no_leader = {"silent": [0, 1], "leader": None, "healing": None, "safety": None}
+        lost = {"files": [(ONE, (0,))], "chunks": 1, "lost": 1}
+        for states, more, happened, files, todo in (
+            (["failed"], {}, "/mnt/1 on nasa has failed", "No file is lost", "mount an empty disk at /mnt/1"),
+            (["dead"], {"chunks": 5}, "/mnt/1 on nasa is missing", "No file is lost", "Check its cable"),
+            (["read-only"], {}, "takes no more writes", "No file is lost", "dfs --dir d whatif --lose nasa-1"),
+            (["dead", "dead"], machine, "nasa does not answer", "No file is lost", "`dfs serve` runs there"),
+            (["full"] * 4, {}, "The disks are full", "All files can be read", "Add a disk"),
+            (["dead"], lost, "cannot be read", "Too few of their copies", "dfs --dir d fsck"),
+            ([], no_leader, "there is no leader", "Stored files stay on the disks", "Bring back /mnt/1"),
+            ([], {"chunks": 2, "aside": 2}, "no disk can take it", "All files can be read", "Add a disk"),
+            ([], {"alarms": sick, "files": None}, "is in trouble", "All files can be read", "Check the disk"),
+            ([], {"alarms": mirror}, "mirror m is late", "Every file survives", "dfs --dir d mirror list"),
+            (["suspect"], {}, "is silent", "All files can be read", "dfs --dir d node maintenance nasa-1"),
+        ):
+            health = judge(served(*states, **{"files": [COPIES]} | more))
+            lines = show(health, document, ["--dir", "d"]).splitlines()[:5]
+            self.assertIn(happened, lines[0])
+            self.assertEqual(lines[0].startswith("PROBLEM "), bool(health.problems))
+            self.assertRegex(lines[1], "needs? you")
+            self.assertIn(files, " ".join(lines[:3]))
+            self.assertIn(todo, " ".join(lines[2:]))
+            sentences = re.findall(r"\S.*?(?:\.(?= )|$)", "\n".join(lines).replace("PROBLEM", ""), re.MULTILINE)
+            self.assertEqual(len(sentences), len(set(sentences)), lines)
 
 
 class StatusTests(SynchronousTestCase):
@@ -118,7 +149,7 @@ class StatusTests(SynchronousTestCase):
         given = served("dead", hosts="aaaaa", chunks=5)
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
         health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
-        said = "^.* was replaced.*\nNothing needs you now. What is listed below heals by itself.\n"
+        said = "^PROBLEM .* was replaced.*\nNothing needs you now.\n.*\nto do   Wait: it heals by itself.\n"
         self.assertRegex(show(health, self.look().document()), said)
 
     def test_age_of_the_backup(self) -> None:
@@ -149,7 +180,7 @@ class StatusTests(SynchronousTestCase):
         self.cluster.chunks["chunk-2"].host.disk.shut_down()
         self.world.run_until(self.cluster.sleep(1.5))
         shown = self.shown(self.look())
-        self.assertRegex(shown, "^chunk-2 has failed. No file is lost.\n1 problem needs you.\n")
+        self.assertRegex(shown, "^PROBLEM chunk-2 has failed. No file is lost.\n1 problem needs you.\n")
         for line in ("repair  not begun.*", "meta-3 .* /data", r"chunk-2 .* /data .* FAILED"):
             self.assertRegex(shown, f"(?m)^{line}$")
 

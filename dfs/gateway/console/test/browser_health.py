@@ -75,8 +75,10 @@ class HealthTests(BrowserCase):
 
         health = self.until(is_reached, f"the state {state!r}")
         summaries = [each["summary"] for each in health["problems"]]
-        first, second = self.dfs("status").splitlines()[:2]
-        self.assertEqual((first, second), (headline, "1 problem needs you." if problems else "Nothing needs you now."))
+        first, second, third = self.dfs("status").splitlines()[:3]
+        self.assertTrue(first.startswith(f"PROBLEM {summaries[0]}" if problems else headline), first)
+        self.assertIn(headline, f"{first} {third}")
+        self.assertEqual(second, "1 problem needs you." if problems else "Nothing needs you now.")
 
         check = self.run_dfs("status", "--check", "--dir", self.dir)
         lines = check.stdout.decode().splitlines()
