@@ -270,7 +270,7 @@ class FullDisksCase(ServeCase):
             try:
                 self.fill(length)
             except AssertionError as error:  # for 30 s the other writers took all that rebalancing freed
-                self.assertIn("space is being freed", str(error))
+                self.assertRegex(str(error), "space is being freed|still looking for room")
 
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(race, (60_000, 60_001, 500_000, 500_001)))

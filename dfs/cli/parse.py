@@ -14,8 +14,8 @@ from dfs.cli.table import ENDINGS, EVERYDAY, GROUPS, OTHER_COMMANDS, ROWS, Row, 
 SUMMARY = "Storage for files that must not be lost. Begin with `dfs serve ./data`."
 EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off ends a setting.
 
-exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
-7 permission denied, 130 interrupted"""
+exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable or disks full,
+6 corrupt, 7 permission denied, 130 interrupted"""
 MORE = "`dfs --help all` lists all commands, `dfs COMMAND --help` the flags of one."
 
 

@@ -28,11 +28,12 @@ class Guard:
     failure: str | None = None
     is_closed: bool = False
     is_damaged: bool = False
+    cause: Exception | None = None
 
     def check(self) -> None:
         """Raise StoreCorrupt after damage, StoreFailed after another failure, StoreClosed after the close."""
         if self.failure is not None:
-            raise StoreCorrupt(self.failure) if self.is_damaged else StoreFailed(self.failure)
+            raise (StoreCorrupt if self.is_damaged else StoreFailed)(self.failure) from self.cause
         if self.is_closed:
             raise StoreClosed(f"{self.name}: is closed")
 
@@ -43,6 +44,7 @@ class Guard:
         if self.failure is None:
             self.failure = str(error) if isinstance(error, StoreError) else f"{self.name}: {error}"
             self.is_damaged = isinstance(error, StoreCorrupt)
+            self.cause = error if isinstance(error, SyncFailed) else None
         return StoreCorrupt(self.failure) if isinstance(error, StoreCorrupt) else StoreFailed(self.failure)
 
 

@@ -13,7 +13,7 @@ from twisted.internet.error import CannotListenError
 from twisted.python.failure import Failure
 
 from dfs.disk import failed_sync
-from dfs.disk.errors import DiskError, Locked, ReadOnly
+from dfs.disk.errors import DiskError, Locked, ReadOnly, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.preallocation import make_folder_for_reserves
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
@@ -46,6 +46,7 @@ NO_COPY = (
     "no other member has the tables, and nothing was deleted. `dfs serve` makes them anew from their backup, or asks "
     "for `dfs serve --recover` if that may lose changes; without `dfs serve`, see doc/by-hand.md"
 )
+REBOOT = "check the disk; unless you replace that, reboot the machine before this server can start again"
 
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
@@ -74,14 +75,23 @@ def is_foreseen(failure: Failure) -> bool:
     return any(isinstance(failure.value, cls) for cls, _ in ADVICE)
 
 
+def _is_failed_sync(error: BaseException | None) -> bool:
+    """Whether a failed sync caused this error.  Its mark refuses every start until a reboot."""
+    return error is not None and (isinstance(error, SyncFailed) or _is_failed_sync(error.__cause__))
+
+
 def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "stops") -> str:
     """The message that explains a fatal error, for the log and standard error."""
     error = failure.value
     reason = (str(error) or type(error).__name__).rstrip(".")
     if isinstance(error, Locked):
         reason = f"{folder} is in use by another process"
-    needs_reboot = failed_sync.STEM in reason  # the refusal names the mark
-    if disk_of(node) and isinstance(error, (FolderGone, StorageFailed, StoreFailed)) and not needs_reboot:
+    if failed_sync.STEM in reason:  # the refusal names the mark, and says what to do
+        return f"{node} {happens}: {reason}"
+    if _is_failed_sync(error):
+        return f"{node} {happens}: {reason}; {REBOOT}"
+    is_of_disk = isinstance(error, (FolderGone, StorageFailed, StoreFailed, DiskError))
+    if disk_of(node) and is_of_disk and not isinstance(error, (Locked, ReadOnly)):
         return f"{node} {happens}: {reason}; check its disk, and leave `dfs serve` running"
     for cls, advice in ADVICE:
         if isinstance(error, cls):

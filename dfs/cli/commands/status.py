@@ -7,7 +7,7 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
-from attrs import asdict
+from attrs import asdict, evolve
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.exposure import exposure, exposure_lines
@@ -18,7 +18,7 @@ from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem, Tone
-from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, needs_owner
+from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, is_mended_with, needs_owner
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, rounded
@@ -206,7 +206,8 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     """What happened, whether to act, how the files stand, and what to type; then the other problems.
 
     Scripts look for the words "PROBLEM" and "needs you"."""
-    verdict, urgent = health.verdict, list(filter(needs_owner, health.problems))
+    verdict, results = health.verdict, [each for each in health.problems if is_mended_with(each, health.problems)]
+    urgent = [each for each in health.problems if needs_owner(each) and each not in results]
     action = f"{count(len(urgent), 'problem')} need{'s' * (len(urgent) == 1)} you."
     action = action if urgent else "Nothing needs you now."
     if not health.problems:
@@ -216,7 +217,8 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     lines = list(filter(None, (problem_lines(first)[0], action, printable(verdict.beside(first)))))
     lines += _labelled("to do", [line for each in first.advice for line in _advice_lines(each, cluster)])
     for problem in health.problems:
-        lines += [] if problem is first else ["", *problem_lines(problem, cluster)]
+        if problem is not first:
+            lines += ["", *problem_lines(evolve(problem, advice=()) if problem in results else problem, cluster)]
     return lines
 
 

@@ -297,6 +297,24 @@ class StatusTests(SynchronousTestCase):
             self.assertIn("/mnt/disk1 on pod-0 was replaced", problems[0].summary)
             self.assertEqual((list(layout.machines), layout.members[0].host), (["a", "b"], "a"))
 
+    def test_address_of_an_absent_pod(self) -> None:
+        """The pod that has got it is not blamed, because the advice would be to delete its sound volume."""
+        blank = view("pod-1-1.m1", "leader", 4)
+        states = {"pod-0-1": NodeState.DEAD, "pod-1-1": NodeState.ALIVE}
+        best = evolve(
+            blank,
+            members=(m.MetaMember("pod-0-1.m1", "b:7001"), m.MetaMember("pod-1-1.m1", "b:7002")),
+            chunk_servers=tuple(
+                evolve(blank.chunk_servers[0], name=name, address="b:7101", state=state, free=1 << 30)
+                for name, state in states.items()
+            ),
+            labels=tuple(m.DiskLabel(name, "/mnt/disk1", machine=name[:5]) for name in states),
+            gateways=(m.GatewayInfo("b:9000", "http://b:9000", False, platform="pod"),),
+        )
+        (problem,) = judge(Facts(layout_of(best, [best]), leader=best.node, replication=1)).problems
+        self.assertEqual(problem.summary, "The machine pod-0 does not answer.")
+        self.assertNotIn("pod-1", problem.sentence)
+
     def test_document(self) -> None:
         """status --json has the promised fields."""
         views = [view("meta-2", "follower", 4, "meta-1", 10), view("meta-1", "leader", 4, "meta-1", 11)]
@@ -318,7 +336,7 @@ class StatusTests(SynchronousTestCase):
         """What lies on a server that is silent is doubtful at once, not only when the server counts as dead."""
         leading = view("meta-1", "leader", 4, "meta-1", 11)
         leading = evolve(leading, chunk_servers=(evolve(leading.chunk_servers[0], free=1 << 30),))
-        self.assertRegex(shown_status([leading]), "^PROBLEM look.*\n.*\nchunk-1 is silent")
+        self.assertRegex(shown_status([leading]), "^PROBLEM .*\n.*\nchunk-1 is silent")
         alive = evolve(leading.chunk_servers[0], state=NodeState.ALIVE)
         self.assertNotIn("silent", shown_status([evolve(leading, chunk_servers=(alive,))]))
 

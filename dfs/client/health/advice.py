@@ -108,6 +108,12 @@ def needs_owner(problem: Problem) -> bool:
     return [each.text for each in problem.advice] != [WAIT.text]
 
 
+def is_mended_with(problem: Problem, others: Iterable[Problem]) -> bool:
+    """Whether it is only a result of full disks, and has the same cure."""
+    is_same = (each.kind is ProblemKind.FULL and each.advice == problem.advice for each in others)
+    return problem.kind is ProblemKind.TRASH and any(is_same)
+
+
 def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:
     how = ADD_DISK.get(layout.platform(), ADD_DISK[""])
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH)
@@ -469,7 +475,10 @@ def finish_upgrade(layout: Layout) -> list[Advice]:
 def precautions(facts: Facts) -> list[Advice]:
     layout, todo = facts.layout, []
     if len(layout.drives) == 1:
-        if not any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it may be the second disk
+        if any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it does not tell the folder's role
+            reason = "The folder that is not used will do once it is mended, unless it is that of --metadata."
+            todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH))
+        else:
             todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
     elif len(layout.machines) == 1 and not facts.mirrors:
         reason = "All disks are in one machine, so fire or theft would take them all."

@@ -17,6 +17,7 @@ from dfs.disk.marks import Fullness
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
 from dfs.protocol.values import NodeState
+from dfs.runtime.container import POD
 from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, machine_of
 
 MAX_NAMED = 3  # in one sentence
@@ -292,7 +293,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     starter, labels = _starter(best), {label.name: label for label in best.labels}
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
     disks = tuple(_disk(each, labels.get(each.name), starter) for each in servers)
-    moved = _new_hosts(disks)
+    has_pods = any(each.platform == POD for each in best.gateways)
+    moved = (_displaced(disks) if has_pods else {}) | _new_hosts(disks)
     disks = tuple(evolve(disk, address=_at(moved.get(disk.name), disk.address)) for disk in disks)
     answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
     by_name = {disk.name: disk for disk in disks}
@@ -329,6 +331,14 @@ def _new_hosts(disks: Sequence[Disk]) -> dict[str, str]:
         elif disk.machine == machine_of(disk.name) and (host := later.get((disk.machine, disk.path))):
             found[disk.name] = host
     return found
+
+
+def _displaced(disks: Sequence[Disk]) -> dict[str, str]:
+    """The silent disks whose address another pod has now, by their names, each with its own pod's host.  The name of
+    a pod stands in for that while it is away.  Only pods never change their names."""
+    hosts = {disk.machine: disk.host for disk in disks if disk.machine and not disk.is_down}
+    silent = (disk for disk in disks if disk.machine and disk.is_down and disk.host in hosts.values())
+    return {disk.name: hosts.get(disk.machine, disk.machine) for disk in silent}
 
 
 def _at(host: str | None, address: str) -> str:

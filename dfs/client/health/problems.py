@@ -22,6 +22,7 @@ from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import is_metadata_disk
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
@@ -140,7 +141,13 @@ class _Finder:
 
     def _members(self) -> Iterator[Problem]:
         """Those whose disk and machine work.  Under `dfs serve` this is often the first sign that the disk does not."""
+        disks = {disk.name for disk in self._layout.disks}
         for member in self._silent:
+            if disks and member.disk and member.disk not in disks and not is_metadata_disk(member.disk):
+                self._take(member.name, *OF_A_MEMBER)
+                summary = f"The metadata server of the former disk {member.disk} is being removed."
+                yield Problem(Kind.DISK, member.disk, Tone.DOUBT, summary, "", (advice.WAIT,), (member.disk,))
+                continue
             said = self._take(member.name, *OF_A_MEMBER) or sentence_of(self._why_silent(member))
             kind, subject = (Kind.DISK, member.disk) if member.disk else (Kind.MEMBER, member.name)
             summary = f"The metadata server {self._place(member)} does not answer."
@@ -176,7 +183,9 @@ class _Finder:
 
     def _disk(self, disk: Disk) -> Problem | None:
         layout, members = self._layout, [member for member in self._layout.members if member.disk == disk.name]
-        name, is_replaced = layout.disk_name(disk), disk.is_lost and layout.successor(disk) is not None
+        is_dispensable = layout.starter is Starter.SERVE and disk.is_down and disk not in awaited(self._facts)
+        name = layout.disk_name(disk)
+        is_replaced = (disk.is_lost or is_dispensable) and layout.successor(disk) is not None
         complaint = "" if is_replaced else self._take(f"{disk.host}:{disk.path}", Kind.UNUSED_FOLDER)
         is_gone = disk.is_down and (bool(complaint) or any(not member.is_up for member in members))
         if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):

@@ -80,7 +80,9 @@ async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
     if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.look()).for_writer(need):
         leader.returning.need(need, leader.services.seconds())
     if will_yield or await _is_returning(leader):
-        return Unavailable(f"{sentence}, and space is being freed", hint="try again in a moment")
+        is_erasing = will_yield or leader.garbage.busy()  # otherwise chunks move, or a disk has not reported yet
+        doing = "space is being freed" if is_erasing else "dfs is still looking for room"
+        return Unavailable(f"{sentence}, and {doing}", hint="try again in a moment")
     return ClusterFull(sentence)
 
 

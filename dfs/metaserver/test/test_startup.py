@@ -4,8 +4,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk import failed_sync
+from dfs.disk.errors import DiskError, SyncFailed
 from dfs.disk.real import RealDisk
 from dfs.kv.errors import StoreFailed
+from dfs.kv.guard import Guard
 from dfs.metaserver.startup import FolderGone, fatal_sentence
 from dfs.raft.errors import StorageFailed
 from dfs.raft.storage.segment import NoSpace
@@ -21,6 +23,19 @@ class SentenceTests(SynchronousTestCase):
                 fatal_sentence("nas-1.m1", "/mnt/1/metadata", failure),
                 "nas-1.m1 stops: the disk is gone; check its disk, and leave `dfs serve` running",
             )
+
+    def test_io_error(self):
+        """`dfs serve` itself tries again to start a member whose disk gave an error."""
+        failure = Failure(DiskError("/mnt/1/metadata/LOCK", "Input/output error", 5))
+        self.assertIn("leave `dfs serve` running", fatal_sentence("nas-1.m1", "/mnt/1", failure, "cannot start"))
+
+    def test_sync_fails_now(self):
+        """The cure is named at once, also if a later call to the store is the first to report the failure."""
+        guard = Guard("tables", None, "/mnt/1")
+        guard.fail(error := SyncFailed("/mnt/1/tables", "sync failed", 5))
+        for each in error, self.assertRaises(StoreFailed, guard.check):
+            for node in "nas-1.m1", "meta-1":
+                self.assertIn("reboot the machine", fatal_sentence(node, "/mnt/1", Failure(each)))
 
     def test_full_disk(self):
         """A disk that another program fills while a member is made there is no defect."""

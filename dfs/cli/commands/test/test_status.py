@@ -24,11 +24,14 @@ from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import COPIES, ONE, served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, Status
+from dfs.protocol.messages.space import TrashCause, TrashCut, TrashState
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
+
+BLANK = {"leader": None, "said_to_lead": None, "term": 1, "debt": {}, "meta": [], "gateways": []}
 
 
 class TextTests(SynchronousTestCase):
@@ -43,9 +46,15 @@ class TextTests(SynchronousTestCase):
         ):
             self.assertEqual(stored(judge(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}")
 
+    def test_full_disks_are_one_problem(self) -> None:
+        """A trash that ends early for that reason is told, but not counted, and the cure is given once."""
+        trash = TrashState(threat=TrashCause.DISKS, cut=TrashCut(TrashCause.DISKS, 3, 1))
+        shown = show(judge(served(*["full"] * 4, trash=trash)), BLANK)
+        self.assertRegex(shown, "(?s)\n1 problem needs you.*PROBLEM The trash ends early")
+        self.assertEqual(shown.count("Add a disk."), 1)
+
     def test_first_five_lines(self) -> None:
         """In trouble they say what happened, how the files stand and what to do, and no sentence twice."""
-        document = {"leader": None, "said_to_lead": None, "term": 1, "debt": {}, "meta": [], "gateways": []}
         mirror, sick = (Alarm("mirror", "m", "the mirror m is late"),), (Alarm("disk", "nasa-4", "it is slow"),)
         machine = {"hosts": "aabc", "seats": (0, 2, 3), "silent": [0]}
         no_leader = {"silent": [0, 1], "leader": None, "healing": None, "safety": None}
@@ -64,7 +73,7 @@ class TextTests(SynchronousTestCase):
             (["suspect"], {}, "is silent", "All files can be read", "dfs --dir d node maintenance nasa-1"),
         ):
             health = judge(served(*states, **{"files": [COPIES]} | more))
-            lines = show(health, document, ["--dir", "d"]).splitlines()[:5]
+            lines = show(health, BLANK, ["--dir", "d"]).splitlines()[:5]
             self.assertIn(happened, lines[0])
             self.assertEqual(lines[0].startswith("PROBLEM "), bool(health.problems))
             self.assertRegex(lines[1], "needs? you")

@@ -367,6 +367,14 @@ class ProblemTests(SynchronousTestCase):
             self.assertEqual(identities(given), [("disk", "nasa-1")])
         self.assertIn("was replaced", judge(replaced).problems[0].summary)
 
+    def test_member_of_a_replaced_disk(self):
+        """It needs nobody, neither before its disk counts as dead nor after that is forgotten."""
+        given = served("suspect", hosts="aaaaa", silent=[0], files=[COPIES])
+        disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
+        for known in disks, disks[1:]:
+            (problem,) = judge(evolve(given, layout=evolve(given.layout, disks=known))).problems
+            self.assertEqual([each.text for each in problem.advice], ["Wait: it heals by itself."])
+
     def test_one_machine(self):
         """A machine that is gone is one problem with its disks, its member and its gateway."""
         raised = alarms(("gateway", "b:9443"), ("gateway", "a:9443"))
@@ -580,6 +588,7 @@ class AdviceTests(SynchronousTestCase):
         for told, is_advised in ((), True), (refused, False):
             health = judge(served(hosts="a", scheme=ONE, files=[(ONE, (0,))], alarms=told))
             self.assertEqual("Add a second disk." in [each.text for each in health.advice], is_advised)
+            self.assertIn("a second disk", health.advice[0].text)  # the refused folder may be that of --metadata
 
     def test_no_waiting_for_a_failed_disk(self):
         """The owner who is told to replace a disk is not also told to wait."""
