@@ -26,7 +26,7 @@ from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.logins import Login, check_chosen, signing_key
 from dfs.protocol.values import Properties
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.settings import text_of
+from dfs.runtime.settings import pasted, text_of
 
 PATIENCE = 10.0
 
@@ -37,6 +37,7 @@ class FirstKey:
 
     :ivar new_buckets: MinIO's, with what anyone may do.  They get that, and ``cors``, only when they are created.
     :ivar variables: the names of those that all this comes from.
+    :ivar padded: the secret with the spaces that were around it.  Releases before 0.5.0 stored it so.
     """
 
     keys: tuple[str, str] | None = field(repr=False)
@@ -45,6 +46,7 @@ class FirstKey:
     cors: tuple[CorsRule, ...]
     variables: tuple[str, ...]
     webhooks: tuple[NotifyTarget, ...] = field(default=(), repr=False)
+    padded: str = field(default="", repr=False)
     _created: set[str] = field(factory=set, init=False)  # a second try must finish what the first one began
 
     def __bool__(self) -> bool:
@@ -54,7 +56,7 @@ class FirstKey:
         """Give the keys to admin, and create buckets and targets.  Returns False if it should be tried again."""
         try:
             if self.keys is not None:
-                await _provide_keys(admin, runtime, *self.keys)
+                await _provide_keys(admin, runtime, *self.keys, self.padded)
             if self.buckets or self.new_buckets or self.webhooks:
                 async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
                     await self._provide_buckets(client)
@@ -87,28 +89,29 @@ class FirstKey:
                 await client.users.set_public(f"{name}/", rights)
 
 
-async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret: str) -> None:
+async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret: str, padded: str) -> None:
     """Machines that start together may each revoke the key, and each add it.  Each try needs a new client, because a
     client remembers the signing key of the former secret."""
     day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
     for tries_left in (2, 1, 0):
         try:
             async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
-                return await _set_keys(client, access_key, secret, day)
+                return await _set_keys(client, access_key, secret, padded, day)
         except DFSError as error:
             if not tries_left or isinstance(error, Unavailable):
                 raise
 
 
-async def _set_keys(client: Client, access_key: str, secret: str, day: str) -> None:
-    """A changed secret replaces the former one."""
+async def _set_keys(client: Client, access_key: str, secret: str, padded: str, day: str) -> None:
+    """A changed secret replaces the former one.  One that was stored with its spaces stays, because clients have it."""
+    same = [signing_key(each, day, "", "s3") for each in (secret, padded or secret)]
     for account in await client.users.list():
         for key in account.keys:
             if key.access_key != access_key:
                 continue
             if account.user != ADMIN:
                 raise BadRequest(f"the user {account.user.name} has that access key already")
-            if await client.users.signing_key(access_key, day, "") == signing_key(secret, day, "", "s3"):
+            if await client.users.signing_key(access_key, day, "") in same:
                 return
             await client.users.revoke(ADMIN.name, key.number)
     await client.users.new_key(ADMIN.name, s3_keys=(access_key, secret))
@@ -117,7 +120,7 @@ async def _set_keys(client: Client, access_key: str, secret: str, day: str) -> N
 def from_environment(environment: Mapping[str, str], reads_minio: bool = False) -> FirstKey:
     """Call it before anything is started.  Blocks; raises UsageError."""
     environment = {name: value for name, value in environment.items() if reads_minio or name.startswith("DFS_")}
-    keys, names = _keys(environment)
+    keys, padded, names = _keys(environment)
     buckets = {}
     for word in environment.get("DFS_BUCKETS", "").replace(",", " ").split():
         if not is_bucket_name(name := word.removesuffix(":public")):
@@ -127,22 +130,24 @@ def from_environment(environment: Mapping[str, str], reads_minio: bool = False) 
     names += ["DFS_BUCKETS"] if buckets else [minio.BUCKETS] if new_buckets else []
     cors = OPEN_CORS if environment.get(minio.ORIGINS, "") in ("", "*") else ()
     webhooks, variables = minio.webhooks(environment)
-    return FirstKey(keys, buckets, new_buckets, cors, (*names, *variables), tuple(webhooks))
+    return FirstKey(keys, buckets, new_buckets, cors, (*names, *variables), tuple(webhooks), padded)
 
 
-def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, list[str]]:
-    """Both are ours, or both MinIO's.  With the names of their variables."""
+def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, str, list[str]]:
+    """Both are ours, or both MinIO's.  With FirstKey's ``padded``, and the names of their variables."""
     names = ["DFS_ACCESS_KEY", "DFS_SECRET_KEY"]
     access_key, secret = (environment.get(name, "") for name in names)
     try:
         if path := environment.get("DFS_SECRET_KEY_FILE"):
             if secret:
                 raise UsageError("set DFS_SECRET_KEY or DFS_SECRET_KEY_FILE, not both")
-            secret = text_of(Path(path).read_bytes()).rstrip("\r\n")
+            secret = text_of(Path(path).read_bytes())
         for user, password in (minio.USER, minio.PASSWORD), (minio.OLDER_USER, minio.OLDER_PASSWORD):
             if not (access_key or secret or path):
                 access_key, names[0] = minio.read_key(environment, user)
                 secret, names[1] = minio.read_key(environment, password)
+        padded = pasted(secret, keeps_spaces=True)
+        access_key, secret = pasted(access_key), pasted(secret)  # MinIO drops the spaces too
         if bool(access_key) != bool(secret):
             raise UsageError(f"set both {' and '.join(names)}, or neither")
         if access_key:
@@ -153,4 +158,4 @@ def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, list[
         raise UsageError("the secret key must be UTF-8") from None
     except BadRequest as error:
         raise UsageError(f"{', '.join(names)}: {error.message}", error.hint) from None
-    return ((access_key, secret), names) if access_key else (None, [])
+    return ((access_key, secret), padded, names) if access_key else (None, "", [])

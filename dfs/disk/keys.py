@@ -85,7 +85,7 @@ class DiskKeys:
         """Read a disk key file.  Blocks.  Raises WrongKey."""
         try:
             with closing(disk.open(path, writable=False)) as file:
-                lines = _narrowed(file.pread(4 * KEY * (MAX_KEYS + 1), 0)).split()
+                lines = _narrowed(file.pread(16 * KEY * (MAX_KEYS + 1), 0)).split()
         except NotFound:
             raise WrongKey(
                 f"the disk key file {path} is missing: put it back, or for new disks run `dfs disk-key create {path}`"

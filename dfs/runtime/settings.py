@@ -157,6 +157,15 @@ def text_of(content: bytes) -> str:
     return content.decode("utf-8-sig")
 
 
+def pasted(text: str, keeps_spaces: bool = False) -> str:
+    """A key or a secret without what pasting adds around it: a byte-order mark, line ends and spaces.
+
+    :param keeps_spaces: for a secret that exists already, because that may begin or end with a space.
+    """
+    text = text.strip("\ufeff\r\n")
+    return text if keeps_spaces else text.strip().removeprefix("\ufeff")
+
+
 def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str, str]:
     """The TOML file as text by key.  An unknown key is refused: a misspelt setting must not be silently inert."""
     import difflib  # here, because few commands read a file

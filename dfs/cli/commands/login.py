@@ -26,7 +26,7 @@ from dfs.protocol.rights.statements import as_permits
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
-from dfs.runtime.settings import Settings, text_of
+from dfs.runtime.settings import Settings, pasted, text_of
 
 PEEK = 32
 STDIN_WAIT = 5.0
@@ -41,7 +41,7 @@ def new_login(options: argparse.Namespace) -> Login | None:
         return None
     try:
         if sys.stdin.isatty():
-            return Login.parse(getpass.getpass("paste the login (it is not shown): "))
+            return Login.parse(pasted(getpass.getpass("paste the login (it is not shown): ")))
         return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH)))
     except (ValueError, EOFError):
         hint = "give the whole line that `dfs user add` printed; it begins with login1:"

@@ -26,6 +26,7 @@ from dfs.protocol.messages.permits import MAX_POLICY_TEXT, is_policy_name
 from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, User, UserTerms
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
+from dfs.runtime.settings import pasted, text_of
 from dfs.runtime.units import format_duration
 
 NO_TERMS = UserTerms()
@@ -198,8 +199,12 @@ def _read_secret(options: argparse.Namespace) -> None:
     if options.access_key is None:
         return
     try:
-        typed = getpass.getpass("secret key (it is not shown): ") if sys.stdin.isatty() else sys.stdin.read(MAX_INPUT)
-        options.s3_keys = options.access_key, typed.rstrip("\r\n")
+        if sys.stdin.isatty():
+            typed = getpass.getpass("secret key (it is not shown): ")
+        else:
+            typed = text_of(sys.stdin.buffer.read(MAX_INPUT))
+        options.access_key = pasted(options.access_key)
+        options.s3_keys = options.access_key, pasted(typed)
         check_chosen(ChosenKey(options.access_key, options.s3_keys[1].encode()))
     except (BadRequest, UnicodeError, EOFError) as error:
         message, hint = (error.message, error.hint) if isinstance(error, BadRequest) else ("no secret key was read", "")

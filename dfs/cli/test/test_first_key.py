@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import minio_environment as minio
 from dfs.cli.errors import UsageError
-from dfs.cli.first_key import from_environment
+from dfs.cli.first_key import FirstKey, from_environment
 from dfs.client.api import connect
 from dfs.client.concurrency import gather
 from dfs.protocol.security.logins import signing_key
@@ -18,7 +18,8 @@ from dfs.simulation.world.host import World
 
 class PodTests(SynchronousTestCase):
     def test_at_the_same_time(self):
-        """Machines that all add the key, and later all change its secret, succeed without a complaint."""
+        """Machines that all add the key, and later all change its secret, succeed without a complaint.  Spaces
+        around a secret are dropped, unless it is stored with them already."""
         world = World(1)
         cluster, runtime = SimulatedCluster(world, ClusterSettings()), world.host("pods").runtime
         cluster.start()
@@ -35,19 +36,31 @@ class PodTests(SynchronousTestCase):
         for secret in ("first secret", "second secret"):
             self.assertEqual(cluster.run(start(secret)), signing_key(secret, day, "", "s3"))
 
+        async def store_as_before(secret):
+            await FirstKey(("first-key", secret), {}, {}, (), ()).provide(admin, runtime, self.fail)
+
+        self.assertEqual(cluster.run(start("third secret ")), signing_key("third secret", day, "", "s3"))
+        cluster.run(store_as_before("third secret "))
+        self.assertEqual(cluster.run(start("third secret ")), signing_key("third secret ", day, "", "s3"))
+
 
 class SecretFileTests(SynchronousTestCase):
     def test_saved_by_an_editor(self):
-        """A byte-order mark or UTF-16 does not change the secret."""
+        """A byte-order mark, UTF-16 or trailing spaces do not change the secret."""
         path = Path(self.mktemp())
         for encoding in ("utf-8", "utf-8-sig", "utf-16"):
-            path.write_bytes("first secret\r\n".encode(encoding))
+            path.write_bytes("first secret  \r\n".encode(encoding))
             first = from_environment({"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY_FILE": str(path)})
             self.assertEqual(first.keys, ("first-key", "first secret"))
 
 
 class MinioTests(SynchronousTestCase):
     ROOT = {minio.USER: "root", minio.PASSWORD: "root secret"}
+
+    def test_pasted(self):
+        """Spaces and line ends around the root keys are dropped."""
+        given = {name: f"\ufeff{value} \r\n" for name, value in self.ROOT.items()}
+        self.assertEqual(from_environment(given, True).keys, ("root", "root secret"))
 
     def test_ours_win(self):
         """MinIO's are then named as not used, and are not checked."""

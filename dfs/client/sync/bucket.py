@@ -30,6 +30,7 @@ from dfs.client.sync.compare import Entry, Listing
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
+from dfs.runtime.settings import pasted
 
 T = TypeVar("T")
 
@@ -46,6 +47,7 @@ MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f086
 
 KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
 ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
+PADDED = "AWS_SECRET_ACCESS_KEY begins or ends with a space; remove that, unless it belongs to the key"
 BROKEN = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
 HINTS = {
     "InvalidAccessKeyId": f"{ADDRESS}, and {KEYS}",
@@ -94,6 +96,8 @@ class Service:
     :ivar now_ms: the time of its last answer, by its own clock.
     """
 
+    _hints = HINTS
+
     def __init__(
         self, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
     ) -> None:
@@ -118,6 +122,11 @@ class Service:
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
         if credentials is None:
             raise CommandFailed("no S3 credentials were found", KEYS, 7)
+        if credentials.method == "env":  # the client signs with this object
+            credentials.access_key = pasted(credentials.access_key)
+            credentials.token = credentials.token and pasted(credentials.token)
+            secret = credentials.secret_key = pasted(credentials.secret_key, keeps_spaces=True)
+            self._hints = HINTS if secret == pasted(secret) else HINTS | {"SignatureDoesNotMatch": PADDED}
         self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url: str = self.client.meta.endpoint_url
         for operation in ("PutObject", "CreateMultipartUpload"):
@@ -223,7 +232,7 @@ class Service:
             kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
             kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
-            raise kind(message, HINTS.get(code, "")) from error
+            raise kind(message, self._hints.get(code, "")) from error
         except boto.SSLError as error:
             raise Unavailable(str(error), "if the certificate is your own, name it in AWS_CA_BUNDLE") from error
         except boto.ConnectionError as error:

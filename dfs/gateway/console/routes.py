@@ -30,6 +30,7 @@ from dfs.gateway.sso.directory import Directory
 from dfs.protocol.messages import Right, is_provider_name
 from dfs.protocol.rights.judge import Principal
 from dfs.runtime.errors import SettingError
+from dfs.runtime.settings import pasted
 
 PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
@@ -217,7 +218,7 @@ class Console:
             login = await self._sign_on.finish(given)
             signer = await self._sessions.by_secret(login.session_token, login.secret_access_key)
         else:
-            signer = await self._by_typed(request, *(argument(given, key, str).strip() for key in ("key", "secret")))
+            signer = await self._by_typed(request, pasted(argument(given, "key", str)), argument(given, "secret", str))
         session = self._sessions.begin(signer)
         return _json(self._describe(request, session, signer), self._sessions.cookie(request, session))
 

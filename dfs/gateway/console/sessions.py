@@ -23,6 +23,7 @@ from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
+from dfs.runtime.settings import pasted
 
 MAX_REMEMBERED = 1024  # keys
 MAX_TICKETS = 32  # of one user that were used and have not ended
@@ -109,9 +110,10 @@ class Sessions:
         return signer
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
-        """Authenticate by a secret.  ``secret`` is that of the access key, or a whole login line."""
+        """Authenticate by a secret.  ``secret`` is that of the access key, or a whole login line, as it was pasted."""
+        padded, secret = pasted(secret, keeps_spaces=True), pasted(secret)
         if is_chosen(access_key) and not secret.startswith("login1:"):
-            return await self._by_chosen(access_key, secret)
+            return await self._by_chosen(access_key, secret, padded)
         if ":" in secret:
             try:
                 login = Login.parse(secret)
@@ -123,8 +125,11 @@ class Sessions:
             raise HttpError(401, WRONG_KEY + self._advice)
         return signer
 
-    async def _by_chosen(self, access_key: str, secret: str) -> Signer:
-        """The session is that of the key to which these S3 keys belong."""
+    async def _by_chosen(self, access_key: str, *readings: str) -> Signer:
+        """The session is that of the key to which these S3 keys belong.
+
+        :param readings: of the secret.  A chosen one may really begin or end with a space.
+        """
 
         async def ask() -> tuple[str, bytes]:
             return await (await self._services.client()).users.signer(access_key, day, *SCOPE)
@@ -132,9 +137,8 @@ class Sessions:
         day = day_of(self._now())
         with suppress(PermissionDenied):
             given, key = await within(self._services, 3 * WAIT, ask())
-            if hmac.compare_digest(key, signing_key(secret, day, *SCOPE)) and (
-                signer := await self._signer(given, day)
-            ):
+            is_right = any(hmac.compare_digest(key, signing_key(each, day, *SCOPE)) for each in readings)
+            if is_right and (signer := await self._signer(given, day)):
                 return signer
         raise HttpError(401, WRONG_KEY + self._advice)
 

@@ -1,5 +1,6 @@
 """Links of Signature Version 2, forms, attributes and keys of one's own choice, as boto3 makes and reads them."""
 
+import json
 from random import Random
 from types import SimpleNamespace
 
@@ -181,6 +182,18 @@ class ChosenKeyTests(GatewayCase):
         self.cluster.world.clock.advance(6)
         self.assertEqual(outcome(app.list_objects), "SignatureDoesNotMatch")
         self.assertEqual(outcome(self.boto(("my-app", "another secret")).list_objects), "")
+
+    def test_pasted(self):
+        """The console drops the spaces around a secret, unless they belong to it."""
+        self.add("clean", ("clean", "a secret"))
+        self.add("padded", ("padded", "a secret "))
+        for key, secret, status in (
+            ("clean ", "\ufeffa secret  \r\n", 200),
+            ("padded", "a secret \n", 200),
+            ("padded", "a secret", 401),
+        ):
+            given = json.dumps({"key": key, "secret": secret}).encode()
+            self.assertEqual(self.ask("POST", "/_console/api/login", given, {"X-Dfs-Token": "x"}).status, status)
 
     def test_bad(self):
         """Ids of the cluster's own form, short secrets and the like are refused."""

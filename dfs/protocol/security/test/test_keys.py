@@ -111,7 +111,7 @@ class KeyFileTests(SynchronousTestCase):
         """A key that went through an editor of Windows is the same key."""
         for coding in ("utf-8-sig", "utf-16"):
             file = self.disk.open(f"/{coding}", create=True)
-            file.pwrite([f"{KEY.hex()}\r\n".encode(coding)], 0)
+            file.pwrite([f"{KEY.hex()}  \r\n".encode(coding)], 0)
             self.assertEqual(read_key_file(self.disk, f"/{coding}"), KEY)
 
     def test_no_key_in_it(self) -> None:
