@@ -175,7 +175,7 @@ class PastTests(RightsCase):
         self.ann(statement("PutObject PutObjectRetention", "lock/*"))
         camera, until = self.user("camera", "lock/:write"), datetime.now(UTC) + timedelta(3650)
         lock = {"Bucket": "lock", "Key": "a", "ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until}
-        for keys, code in (camera, DENIED), (ANN, ""):
+        for keys, code in (camera, DENIED), (self.keys, DENIED), (ANN, ""):
             brief = keys_in(self.boto(keys, service="sts").assume_role(**ROLE))
             self.assertEqual([outcome(self.boto(each).put_object, **lock) for each in (keys, brief)], ["", code])
 

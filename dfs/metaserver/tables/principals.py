@@ -62,10 +62,11 @@ def without_admin(principal: Principal) -> Principal:
 
 def without_managing(principal: Principal, session: NamedPolicy | None) -> Principal:
     """What a temporary key has: neither admin nor gateway, nor anything that lasts beyond the key.  It may set a
-    retention only if a policy names that; the right ``write`` is not enough."""
+    retention only if a policy names that; neither the right ``write`` nor the rank of an admin is enough."""
+    is_by_rank = principal.admin and session is None
 
     def brief(statement: Statement) -> Statement:
-        taken = 0 if statement.denies else _LASTING | Action.PUT_RETENTION.value * statement.is_rule
+        taken = 0 if statement.denies else _LASTING | Action.PUT_RETENTION.value * (statement.is_rule or is_by_rank)
         return evolve(statement, actions=statement.actions & ~taken)
 
     if session is not None:
