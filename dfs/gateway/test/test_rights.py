@@ -228,6 +228,20 @@ class KeyTests(RightsCase):
         self.denied(gateway.acting_as(bob.access_key_id).users.new_key("bob"))
         self.denied(self.direct(self.do(self.users.add("cy", lifetime=3600))).users.new_key("cy"))
 
+    def test_what_is_anothers(self):
+        """A key takes no user's name as its access key, and no policy that its user could not read before."""
+        self.do(self.users.set_policy("q", ["other/:read"]))
+        self.do(self.users.set_policy("p", ["box/:read"]))
+        own = self.direct(self.do(self.users.add("bob", policies=["p"]))).users.only("bob")
+        for name in "admin", "bob":
+            self.denied(own.new_key("bob", s3_keys=(name, "long-secret")))
+        self.denied(own.new_key("bob", settings=m.KeySettings(m.KeyTerms("q"))))
+        self.do(own.new_key("bob", settings=m.KeySettings(m.KeyTerms("readonly"))))
+        self.do(own.new_key("bob", settings=m.KeySettings(m.KeyTerms("p"))))
+        self.denied(own.change_key("bob", self.do(own.get("bob")).keys[-1], m.KeySettings(m.KeyTerms("q"))))
+        given = self.do(self.users.new_key("bob", settings=m.KeySettings(m.KeyTerms("q"))))
+        self.do(own.enable("bob", given.key, on=False))
+
     def test_console(self):
         """It gives a key its own policy and end."""
         self.ann(*USUAL)

@@ -11,6 +11,7 @@ from attrs import evolve
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages.permits import BUILT_IN
 
 
 def admitted(accounts: Accounts, number: int, request: object) -> object | None:
@@ -27,7 +28,21 @@ def admitted(accounts: Accounts, number: int, request: object) -> object | None:
         raise PermissionDenied(sentence, "use that key, or ask an admin")
     if any(accounts.policies[each].denies_admin for each in accounts.policies_of(name)):
         raise PermissionDenied(f"permission denied: a policy of {name} denies admin actions", "ask an admin for a key")
+    if isinstance(request, m.AddKey | m.ChangeKey):
+        _check_choices(accounts, name, request)
     return evolve(request, by_user=True) if isinstance(request, m.RevokeKeys) else request
+
+
+def _check_choices(accounts: Accounts, name: str, request: m.AddKey | m.ChangeKey) -> None:
+    """A user's name as an access key would pose as that user, or become the main key.  Naming a policy lets the user
+    read it, and keeps an admin from removing it."""
+    if isinstance(request, m.AddKey) and request.chosen and request.chosen.access_key in accounts.by_name:
+        sentence = f"permission denied: {request.chosen.access_key} is the name of a user"
+        raise PermissionDenied(sentence, "choose another access key")
+    known = {"", *BUILT_IN, *accounts.policies_of(name), *accounts.by_name[name].policies}
+    if (policy := request.settings.terms.policy) not in known:
+        sentence = f"permission denied: {name} does not have the policy {policy!r}"
+        raise PermissionDenied(sentence, "give the key a policy of its own, with --allow or --file")
 
 
 def _is_about(request: object, name: str, further: list[m.KeyInfo]) -> bool:
