@@ -285,6 +285,16 @@ class AuditTests(RightsCase):
         self.denied(own.why("GetObject", "box/a", user="admin"))
         self.denied(own.audit())
 
+    def test_why_keeps_a_bucket_policy_secret(self):
+        """A Referer may be the password of a CDN.  Only those who can read the bucket's settings are told it."""
+        secret = statement("GetObject", "box/*", Principal="*", Condition={"StringEquals": {"aws:Referer": "hush"}})
+        self.s3.put_bucket_policy(**BOX, Policy=policy(secret))
+        stranger, writer = (self.direct(self.do(self.users.add(name, f"{name}/:write"))) for name in ("bob", "box"))
+        for facts, is_allowed in (m.Facts(), False), (m.Facts(referer="hush"), True):
+            decisions = [self.do(fs.users.why("GetObject", "box/a", facts=facts)) for fs in (stranger, writer)]
+            told = [(each.is_allowed, "hush" in each.reason) for each in decisions]
+            self.assertEqual(told, [(is_allowed, False), (is_allowed, True)])
+
     def test_wrong_secrets(self):
         """They are counted and slowed.  The right secret is served at once, also from the same address."""
         right, wrong, waits = self.ann(*USUAL), self.boto(("ann", "wrong")), []

@@ -10,8 +10,9 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, PermissionDenied
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
-from dfs.protocol.messages.rights import Listing, Need, every
+from dfs.protocol.messages.rights import ANY, Below, Listing, Need, every
 from dfs.protocol.rights.judge import Principal
 
 
@@ -22,7 +23,8 @@ class RightsRequests:
     async def check(self, request: m.CheckAccess, user: Principal) -> m.Decision:
         """The guard's decision for a request through a gateway."""
         if request.user and not user.admin:
-            raise PermissionDenied(f"permission denied: only an admin may ask about others, and {user.name} is none")
+            hint = f"ask about {user.name}; the answer is for the key that you are logged in with"
+            raise PermissionDenied("permission denied: only an admin may ask about other users and keys", hint)
         try:
             principal = await self._principal(request) if request.user else user.unsettled
         except PermissionDenied as error:
@@ -35,7 +37,12 @@ class RightsRequests:
             asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]
         principal = principal.in_request(request.facts, services.wall_ms())
         outcome = await decide(services, principal, asked, request.facts, is_direct=False, is_public=True)
-        reason = outcome.principal.reason(*(outcome.lacking or (outcome.needs or [(actions, request.name)])[0]))
+        need = outcome.lacking or (outcome.needs or [(actions, request.name)])[0]
+        if user.admin or principal.allows(ANY, Below(top_folder(request.name))):  # as for the bucket's settings
+            reason = outcome.principal.reason(*need)
+        else:  # a bucket's policy may hold a secret, such as a Referer
+            is_own = outcome.lacking or principal.allows(*need)
+            reason = principal.reason(*need) if is_own else "the bucket policy allows it"
         return m.Decision(outcome.lacking is None, cut(reason, MAX_REASON_TEXT))
 
     async def _principal(self, request: m.CheckAccess) -> Principal:
