@@ -4,8 +4,10 @@ import json
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 
+from attrs import evolve
 from twisted.internet.address import IPv4Address
 
+from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
 from dfs.gateway import refusals
@@ -241,6 +243,18 @@ class KeyTests(RightsCase):
         self.denied(own.change_key("bob", self.do(own.get("bob")).keys[-1], m.KeySettings(m.KeyTerms("q"))))
         given = self.do(self.users.new_key("bob", settings=m.KeySettings(m.KeyTerms("q"))))
         self.do(own.enable("bob", given.key, on=False))
+
+    def test_older_client_keeps_the_statements(self):
+        """A client of 0.4.0 sends a key's policy back without them when it changes anything else of the key."""
+        self.ann(*USUAL)
+        own = parse_policy("", policy(statement("GetObject", "box/?")).encode())
+        self.do(self.users.new_key("ann", s3_keys=("job", "job-secret"), settings=m.KeySettings(own_policy=own)))
+        for secret in None, "other-secret":
+            key = self.do(self.users.get("ann")).keys[-1]
+            seen = m.KeySettings(own_policy=evolve(self.do(self.users.policy(key.terms.policy)), statements=()))
+            self.do(self.users.change_key("ann", key, seen, secret))
+            self.clock.advance(SIGNING_KEY_LIFE)
+            self.assertEqual(outcome(self.boto(("job", secret or "job-secret")).get_object, Key="a"), "")
 
     def test_console(self):
         """It gives a key its own policy and end."""

@@ -101,10 +101,17 @@ class UserRequests:
         if request.chosen is not None:
             check_chosen(request.chosen)
         _check_statements(request)
-        key = self._keys.new(request.lifetime_ms, request.chosen, request.settings)
-        command = commands.filled(commands.AddKey, request, key=key, own_policy=request.settings.own_policy)
+        settings = self._with_statements(request.settings, request.replaces)
+        key = self._keys.new(request.lifetime_ms, request.chosen, settings)
+        command = commands.filled(commands.AddKey, request, key=key, own_policy=settings.own_policy)
         key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))
+
+    def _with_statements(self, settings: m.KeySettings, former: m.KeyInfo | None) -> m.KeySettings:
+        """A client of 0.4.0 sends a key's policy back without its statements when it changes anything else."""
+        stored = self._services.machine.accounts.policies.get(former.terms.policy) if former else None
+        is_cut = stored is not None and stored.text and settings.own_policy == evolve(stored, statements=())
+        return evolve(settings, own_policy=stored) if is_cut else settings
 
     async def change_group(self, request: m.ChangeGroup | m.RemoveGroup) -> m.Done:
         self._leading()
@@ -117,6 +124,8 @@ class UserRequests:
         """The request is the command."""
         self._leading()
         _check_statements(request)
+        if isinstance(request, m.ChangeKey):
+            request = evolve(request, settings=self._with_statements(request.settings, request.former))
         return await self._database.propose(request, m.Done)
 
     async def list_public(self, request: m.ListPublic, user: Principal) -> m.PublicPage:
