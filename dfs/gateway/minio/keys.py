@@ -116,7 +116,7 @@ async def list_of_users(call: AdminCall) -> Response:
     if (kind := call.parameter("listType")) not in LISTS_KEYS:
         raise BadRequest(f"the listType is one of {', '.join(LISTS_KEYS)}")
     names = {call.user if name == call.access_key else name for name in call.parameters("users") or [call.user]}
-    if not call.is_admin and (names != {call.user} or call.parameters("all") == ["true"]):
+    if not call.is_admin and names != {call.user}:  # `mc` asks for all unless it is given a name
         raise AdminError(403, "AccessDenied", "only an admin may list the keys of others")
     found = {}
     for account in await call.users.list():

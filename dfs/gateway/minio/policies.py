@@ -9,7 +9,7 @@ from contextlib import suppress
 from dfs.client.iam.policies import policy_text
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import NO_GROUP, NO_POLICY, AdminCall, AdminError, missing_as, plain
-from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.errors import BadRequest, FileNotFound, UnknownRequest
 
 
 async def create(call: AdminCall) -> Response:
@@ -92,16 +92,23 @@ async def replace(call: AdminCall) -> Response:
 
 async def entities(call: AdminCall) -> Response:
     """List which users and groups have which policies."""
-    attached = {
-        "user": {each.user.name: each.terms.policies for each in await call.fs.users.list()},
-        "group": {each.name: each.policies for each in await call.fs.users.groups()},
-    }
+    accounts, groups = await call.fs.users.list(), {}
+    with suppress(UnknownRequest):  # the leader is of 0.4.0
+        groups = {each.name: each.policies for each in await call.fs.users.groups()}
+    attached = {"user": {each.user.name: each.terms.policies for each in accounts}, "group": groups}
+
+    def of_groups(names: Collection[str]) -> list[dict[str, object]]:
+        return [{"group": name, "policies": groups[name]} for name in groups if name in names and groups[name]]
+
     policies, is_all = set(call.parameters("policy")), not any(map(call.parameters, ("user", "group", "policy")))
     holders: dict[str, dict[str, list[str]]] = {}
-    found: dict[str, object] = {"timestamp": call.now}
+    found: dict[str, object] = {"timestamp": call.now, "groupMappings": of_groups(call.parameters("group"))}
+    found["userMappings"] = [
+        {"user": each.user.name, "policies": each.terms.policies, "memberOfMappings": of_groups(each.groups)}
+        for each in accounts
+        if each.user.name in call.parameters("user") and (each.terms.policies or of_groups(each.groups))
+    ]
     for kind, named in attached.items():
-        asked = [name for name in named if name in call.parameters(kind) and named[name]]
-        found[f"{kind}Mappings"] = [{kind: name, "policies": named[name]} for name in asked]
         for holder, names in named.items():
             for name in names if is_all else policies.intersection(names):
                 holders.setdefault(name, {}).setdefault(f"{kind}s", []).append(holder)

@@ -2,15 +2,18 @@
 
 import json
 from datetime import UTC, datetime, timedelta
+from hashlib import pbkdf2_hmac
 from ipaddress import ip_network
 
 from attrs import evolve
 from twisted.internet.address import IPv4Address
 
-from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
+from dfs.client.admin.users import SIGNING_KEY_LIFE, Users, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
 from dfs.gateway import refusals
+from dfs.gateway.minio.api import PREFIX
+from dfs.gateway.minio.sealing import Seal
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.gateway.test.test_http import Socket
@@ -18,7 +21,7 @@ from dfs.gateway.test.test_sts import ROLE, keys_in
 from dfs.metaserver.access.audit import COUNTING
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
+from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable, UnknownRequest
 from dfs.protocol.messages import table
 
 ANN, DENIED = ("ann", "ann-secret"), "AccessDenied"
@@ -201,6 +204,35 @@ class GroupTests(RightsCase):
         for error, key, word in (FileNotFound, "add", "b"), (BadRequest, "add", "admin"), (FileNotFound, "attach", "q"):
             self.assertRaises(error, self.do, self.users.change_group("team", create=True, **{key: word}))
         self.assertRaises(FileNotFound, self.do, self.users.change_group("team", disabled=True))
+
+
+class McTests(RightsCase):
+    def get(self, call, keys):
+        answer = self.ask("GET", PREFIX + call, headers=self.signed("GET", PREFIX + call, keys=keys))
+        self.assertEqual(answer.status, 200, answer.content)
+        seal = Seal.of(answer.content)
+        key = pbkdf2_hmac("sha256", keys[1].encode(), seal.salt, 8192)
+        return json.loads(seal.open(key, answer.content))
+
+    def test_all_keys(self):
+        """`mc admin accesskey ls` asks for all users, and a user who is no admin gets their own keys."""
+        self.ann(*USUAL)
+        self.user("bob")
+        self.assertEqual([*self.get("list-access-keys-bulk?all=true&listType=all", ANN)], ["ann"])
+
+    def test_entities(self):
+        """`mc admin policy entities` shows what a user has from groups, and works where servers have no groups."""
+
+        async def unknown(users):
+            raise UnknownRequest("upgrade")
+
+        self.do(self.users.add("bob"))
+        self.do(self.users.change_group("team", add=["bob"], attach=["readonly"], create=True))
+        call = "idp/builtin/policy-entities?user=bob"
+        expected = {"user": "bob", "policies": [], "memberOfMappings": [{"group": "team", "policies": ["readonly"]}]}
+        self.assertEqual(self.get(call, self.keys)["userMappings"], [expected])
+        self.patch(Users, "groups", unknown)
+        self.assertEqual(self.get(call, self.keys)["userMappings"], [])
 
 
 class KeyTests(RightsCase):

@@ -38,7 +38,11 @@ UPKEEP = """
     admin user enable s bob
     admin policy ls s
     admin policy info s app
+    admin group add s staff ann
+    admin policy attach s readonly --group staff
     admin policy entities s --user ann
+    admin group rm s staff ann
+    admin group rm s staff
     admin policy attach s missing --user ann
     admin policy rm s owner
     admin policy detach s owner --user bob
@@ -107,7 +111,6 @@ class MinioAdminTests(GuideCase):
         for line in ("admin user ls s --json", "quota info s/box --json"):
             self.assertEqual(*(json.loads(self.mc(side, line).stdout) for side in self.sides))
         self.assertIn("nightly", self.mc(self.sides[1], "admin accesskey info s job").stdout)
-        self.assertIn("dfs has no groups", self.mc(self.sides[1], "admin group add s team ann").stderr)
 
     def test_import(self):
         """Each key of three users, a group and two service accounts is allowed and refused the same at both."""
