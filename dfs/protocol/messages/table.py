@@ -121,6 +121,7 @@ def _to_compose(request: m.ComposeFile) -> Iterable[Need]:
 
 
 _SEES_UPLOAD = (Action.PUT | Action.LIST_PARTS | Action.ABORT_UPLOAD).value  # each of them looks the upload up
+_SEES_EXPIRY = Action.GET_LIFECYCLE | Action.PUT_LIFECYCLE | Action.DELETE_BUCKET | Action.LIST  # a mirror saves it
 _SEES_VERSIONS = (Action.LIST | Action.LIST_VERSIONS).value
 
 REQUESTS: dict[int, Entry] = {
@@ -187,9 +188,7 @@ REQUESTS: dict[int, Entry] = {
     0x52: _client(m.GetFolderRename, m.FolderRename, needs(lambda r: [(DELETE, r.folder)])),
     0x53: _client(m.ListUsage, m.UsagePage, needs(lambda r: [(LIST, Listing(r.prefix))])),
     0x54: _client(m.SetQuota, m.Done, ADMIN_CHANGE),
-    0x55: _client(
-        m.GetExpiry, m.Expiry, needs(on_folder(Action.GET_LIFECYCLE | Action.PUT_LIFECYCLE | Action.DELETE_BUCKET))
-    ),
+    0x55: _client(m.GetExpiry, m.Expiry, needs(on_folder(_SEES_EXPIRY))),
     0x56: _client(m.SetExpiry, m.Done, changes(on_folder(Action.PUT_LIFECYCLE))),
     # the past
     0x72: _client(m.GetMoment, m.Moment, needs(lambda r: [(GET | LIST, Below(r.folder))])),

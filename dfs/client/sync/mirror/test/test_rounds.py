@@ -163,6 +163,18 @@ class RoundTests(MirrorCase):
         self.assertEqual((self.round()["bytes"], asked["ListChanges"], asked["ListFiles"]), (0, 1, 0))
         self.assert_mirrored()
 
+    def test_policy_of_get_and_list(self):
+        """These two actions are enough for the mirror's user, as the rights to read and list are."""
+        statement = {"Effect": "Allow", "Action": ["s3:GetObject", "s3:ListBucket"], "Resource": "arn:aws:s3:::a/*"}
+        self.do(self.fs.users.set_policy("p", json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()))
+        self.do(self.fs.users.change_terms("reader", attach=["p"]))
+        self.do(self.fs.users.change("reader", []))
+        self.round()
+        self.put("old", content=b"newer")
+        self.delete("gone")
+        self.round()
+        self.assertEqual(self.tree("b/"), {"kept": b"kept", "old": b"newer"})
+
     def test_restored_source(self):
         """After a restore of the metadata the target may be newer than the source.  It stays as it is until an admin
         confirms that, and not a number of deletes.  Then the mirror compares everything and deletes nothing."""
