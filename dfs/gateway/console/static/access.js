@@ -98,8 +98,8 @@ function groupRow({ name, members, policies: own, disabled }, users, policies) {
       button(`Add a ${kind}`, choose, "bare")];
   };
   return h("tr", {}, cells(
-    [h("div", {}, name, " ", disabled && tag("disabled: its members are shut out")),
-      button(disabled ? "Enable" : "Disable", () => step(disabled ? "enable" : "disable"), "bare"),
+    [h("div", {}, name, " ", disabled && tag("disabled")), disabled && h("div.soft", {}, "Its members are shut out."),
+      button(disabled ? "Enable" : "Disable", () => step(disabled ? "enable" : "disable"), "bare"), " ",
       !members.length && button("Delete", () => step("remove"), "bare")],
     list("member", members, users.map((each) => each.name).filter((each) => each !== "admin"), "add", "drop"),
     list("policy", own, policies.map((each) => each.name), "attach", "detach")));
