@@ -39,11 +39,17 @@ def _shown(line: dict[str, Any]) -> str:
     if "left_out" in line:
         return f"{time}  {line['left_out']} lines were left out"
     key = line.get("access_key") or line.get("temporary_key") or line.get("key")
-    names = line.get("names", ())
+    names = line.get("names") or _changed(line.get("arguments", {}))
     what = " ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
     outcome = line.get("outcome", "") + f" ({line.get('count')} more times)" * ("count" in line)
     words = time, line.get("user", "-"), key or "-", line.get("address", "-"), line.get("action") or line.get("request")
     return "  ".join(filter(None, (*words, what, outcome, line.get("reason"), *line.get("failed", ())[:1])))
+
+
+def _changed(arguments: dict[str, Any]) -> list[str]:
+    """The user, group or policy that an admin's request is about."""
+    records = arguments, arguments.get("user"), arguments.get("policy")
+    return [str(each["name"]) for each in records if isinstance(each, dict) and each.get("name")][:1]
 
 
 def _flags(parser: Parser) -> None:

@@ -11,6 +11,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
+from dfs.client.iam.document import ARN
 from dfs.protocol.messages import Facts
 
 REFUSED = 7
@@ -70,7 +71,7 @@ def _group_flags(parser: Parser) -> None:
 async def why(client: Client, options: argparse.Namespace) -> int:
     user, key = await client.users.whose(options.user)
     facts = Facts(str(options.address or ""), options.https, "", options.referer, options.user_agent)
-    name = options.name.removeprefix("s3://")
+    name = options.name.removeprefix("s3://").removeprefix(ARN)
     asking = client.users.why(options.request, name, user=user, key=key, facts=facts, delimiter=options.delimiter)
     decision = await asking
     if options.json:
@@ -78,6 +79,11 @@ async def why(client: Client, options: argparse.Namespace) -> int:
     else:
         print(f"{'allowed' if decision.is_allowed else 'refused'}: {printable(decision.reason)}")
     return 0 if decision.is_allowed else REFUSED
+
+
+def _check_why(options: argparse.Namespace) -> None:
+    if not options.user:
+        raise UsageError("name a user, an access key or guest")
 
 
 def _why_flags(parser: Parser) -> None:
@@ -93,4 +99,4 @@ def _why_flags(parser: Parser) -> None:
 
 
 GROUP = Command(group, _group_flags, _check_group)
-WHY = Command(why, _why_flags)
+WHY = Command(why, _why_flags, _check_why)

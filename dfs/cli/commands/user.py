@@ -82,8 +82,9 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             _show_accounts([await users.get(options.user)] if options.user else await users.list(), options.json)
         case "add":
             allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
-            if not (allow or admin or gateway or options.policy):
+            if not (allow or admin or gateway or options.policy or options.group):
                 raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
+            groups = [await users.group(name) for name in options.group]
             adding = users.add(
                 options.user,
                 allow,
@@ -93,7 +94,10 @@ async def user(client: Client, options: argparse.Namespace) -> int:
                 s3_keys=options.s3_keys,
                 policies=options.policy,
             )
-            _show_login(await adding, options)
+            login = await adding
+            for group in groups:  # before the login is shown, since a group may deny
+                await users.change_group(group.name, add=[options.user])
+            _show_login(login, options)
         case "key":
             settings = KeySettings(KeyTerms(options.policy or ""), 0, options.own_policy)
             _show_login(await users.new_key(options.user, options.seconds, options.s3_keys, settings), options)
@@ -325,6 +329,9 @@ def _rights_flags(parser: Parser) -> None:
 
 def _add_user_flags(parser: Parser) -> None:
     _rights_flags(parser)
+    parser.add_argument(
+        "--group", action="append", default=[], metavar="NAME", help="make the user a member; can be repeated"
+    )
     _new_key_flags(parser)
 
 

@@ -1,4 +1,4 @@
-"""`dfs user` with named policies, on a simulated cluster."""
+"""`dfs user` with named policies and groups, and `dfs audit`, on a simulated cluster."""
 
 import json
 from pathlib import Path
@@ -42,3 +42,26 @@ class PolicyTests(test_history.HistoryCase):
         path.write_text(text, "utf-16")
         self.assertIn("p/:GetObject not q/:*", self.dfs(f"user policy team --file {path}"))
         self.assertEqual(json.loads(self.dfs("user policy team --json"))["document"], json.loads(text))
+
+    def test_add_to_group(self):
+        """A new user may have no rights but those of a group.  A mistyped group makes no user."""
+        self.dfs("user group staff --policy readonly")
+        self.dfs("user add ann --group staf", 3)
+        self.dfs("user add ann --group staff")
+        self.assertRegex(self.dfs("user list ann"), "ann +group staff")
+
+    def test_why(self):
+        """A name means that user, also if another has it as an access key.  An object may be given as an ARN."""
+        self.cluster.run(self.fs.users.add("ann", s3_keys=("bob", "long-secret")))
+        self.dfs("user add bob --allow p/:read")
+        for name in "p/a", "s3://p/a", "arn:aws:s3:::p/a":
+            self.assertIn("allowed: a rule of bob", self.dfs(f"user why bob GetObject {name}"))
+        self.dfs("user why '' GetObject p/a", 2)
+
+    def test_audit(self):
+        """A line says which user, group or policy was changed."""
+        self.dfs("user policy team --allow p/:read")
+        self.dfs("user add ann --policy team")
+        self.dfs("user group staff --add ann")
+        lines = [line.split()[-3:-1] for line in self.dfs("audit").splitlines()[-3:]]
+        self.assertEqual(lines, [["SetNamedPolicy", "team"], ["AddKey", "ann"], ["ChangeGroup", "staff"]])

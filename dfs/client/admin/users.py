@@ -134,9 +134,10 @@ class Users:
     async def whose(self, word: str) -> tuple[str, int | None]:
         """The user and the key that a name or an access key stands for, for :meth:`why`."""
         own = (await self.whoami()).user
-        if not own.admin and word == own.name:
-            return "", None
-        for account in await self.list() if word != m.GUEST.name else ():
+        if not own.admin or word == m.GUEST.name:
+            return "" if word == own.name else word, None
+        accounts = await self.list()
+        for account in [each for each in accounts if each.user.name == word] or accounts:
             for key in account.keys:
                 if word in (key.access_key, id_of(key.number)):
                     return account.user.name, key.number
