@@ -1,4 +1,4 @@
-"""The disks of a `dfs serve` of 0.3.0 and 0.4.0 open with all that they held, and their commands go on working."""
+"""The disks of a `dfs serve` of 0.3.0 and later open with all that they held, and their commands go on working."""
 
 from __future__ import annotations
 
@@ -145,6 +145,28 @@ class FourthReleaseTests(DisksCase):
         self.assertTrue(s3.head_object(Bucket="data", Key="parts")["ETag"].endswith('-1"'))
         self.assertEqual(s3.get_bucket_cors(Bucket="web")["CORSRules"][0]["AllowedOrigins"], ["https://example.org"])
         self.assertEqual(s3.get_bucket_lifecycle_configuration(Bucket="web")["Rules"][0]["Expiration"]["Days"], 9000)
+
+
+class FifthReleaseTests(DisksCase):
+    commit = "0.5.0"
+
+    def test_sqlite(self):
+        """Its shards are fast ones, and its rights have a group, patterns and a condition."""
+        self.opens(self.unpack("sqlite-plain"))
+        self.dfs("fsck", "--deep")
+
+    def check_files(self, content, middle):
+        self.assertTrue(self.dfs("cat", "data/large", "data/packed") == content + content[:middle])
+        self.assertIn(".png", self.dfs("notify", "events", "data"))
+
+    def check_s3(self, url):
+        anna = self.s3(url, {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"})
+        self.assertEqual(anna.head_object(Bucket="data", Key="packed")["ContentLength"], 200_001)
+        self.assertRaises(ClientError, anna.get_object, Bucket="data", Key="a.key")
+        for name, code in ("data/a.jpg", 0), ("data/packed", 7):
+            self.dfs("user", "why", "guest", "GetObject", name, code=code)
+        block = self.s3(url).get_public_access_block(Bucket="data")["PublicAccessBlockConfiguration"]
+        self.assertTrue(block["BlockPublicAcls"])
 
 
 def contents(disks):
