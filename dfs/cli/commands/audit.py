@@ -29,7 +29,7 @@ async def audit(client: Client, options: argparse.Namespace) -> int:
             continue
         if options.json:
             print_json(line)
-        else:
+        elif (line.get("request"), line.get("outcome")) != ("Login", "ok"):  # each command logs in at each member
             print(printable(_shown(line)))
     return INCOMPLETE if missed else 0
 
@@ -42,7 +42,8 @@ def _shown(line: dict[str, Any]) -> str:
     names = line.get("names") or _changed(line.get("arguments", {}))
     what = " ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
     outcome = line.get("outcome", "") + f" ({line.get('count')} more times)" * ("count" in line)
-    words = time, line.get("user", "-"), key or "-", line.get("address", "-"), line.get("action") or line.get("request")
+    action = line.get("request") if "," in line.get("action", ",") else line["action"]
+    words = time, line.get("user", "-"), key or "-", line.get("address", "-"), action
     return "  ".join(filter(None, (*words, what, outcome, line.get("reason"), *line.get("failed", ())[:1])))
 
 

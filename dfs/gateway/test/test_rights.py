@@ -18,6 +18,7 @@ from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.gateway.test.test_http import Socket
 from dfs.gateway.test.test_sts import ROLE, keys_in
+from dfs.metaserver.access import own_keys
 from dfs.metaserver.access.audit import COUNTING
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
@@ -254,6 +255,15 @@ class KeyTests(RightsCase):
         self.do(main.revoke("ann", plain.key))
         self.assertEqual([key.terms.disabled for key in self.do(main.get("ann")).keys], [False, True])
 
+    def test_room_for_admins(self):
+        """The policies of users' keys cannot use up those of the cluster."""
+        self.patch(own_keys, "MOST_POLICIES", len(m.BUILT_IN) + 2)
+        self.ann(*USUAL)
+        own, settings = self.direct(self.login).users, m.KeySettings(own_policy=m.BUILT_IN["readonly"])
+        self.do(own.new_key("ann", settings=settings))
+        self.denied(own.new_key("ann", settings=settings))
+        self.do(self.users.new_key("ann", settings=settings))
+
     def test_who_may_not(self):
         """Neither a user who is denied it, nor a gateway that is no admin, nor a key that ends."""
         self.ann(*USUAL, {"Effect": "Deny", "Action": "admin:CreateServiceAccount"})
@@ -323,6 +333,7 @@ class AuditTests(RightsCase):
         expected = {"user": "ann", "access_key": "ann", "address": "10.5.0.1", "action": "s3:PutObject"}
         self.assertEqual(refused, refused | expected | {"names": ["box/a.sh"], "reason": reason})
         self.assertEqual(stored, stored | expected | {"names": ["box/b"], "outcome": "ok"})
+        self.assertEqual(self.audit(user="admin", name="box/")[0]["action"], "s3:CreateBucket")
         office, own = m.Facts("10.5.0.1"), self.direct(self.login).users
         self.assertEqual(self.do(self.users.why("PutObject", "box/a.sh", user="ann")), m.Decision(False, reason))
         self.assertIn("condition is not met", self.do(own.why("s3:GetObject", "box/a")).reason)

@@ -28,7 +28,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import PermissionDenied, Unavailable
 from dfs.protocol.messages import AdmitPerson, FileInfo, IssuedKey, NewKey, NotifyTarget, Operation, RevokeKeys
 from dfs.protocol.messages.audit import AUDIT_PIECES, FILE_HEAD, AuditPage, ReadAudit
-from dfs.protocol.messages.rights import Chunks, Rank, Rights, name_of
+from dfs.protocol.messages.rights import Chunks, Rank, Rights, name_of, on_name
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.rights.actions import action_name
 from dfs.protocol.security import session_tokens
@@ -228,12 +228,13 @@ def describe(row: Rights, request: Any, outcome: object) -> Line:
     """What a request was about, and how it ended: ``outcome`` is the answer or the error.  Never a secret."""
     needs = list(row.needs(request))
     subjects = [it.file_id if isinstance(it, Chunks) else it if isinstance(it, int) else name_of(it) for _, it in needs]
+    taken = {on_name(actions, it) if isinstance(it, str) else actions: None for actions, it in needs}
     denial = outcome if isinstance(outcome, Denial) else None
     parts = getattr(outcome, "outcomes", ())
     files = [outcome, *[getattr(part, "info", None) for part in parts]]
     subjects += [file.name for file in files if isinstance(file, FileInfo)]
     line: Line = {
-        "action": _action((denial.actions,) if denial else tuple({actions: None for actions, _ in needs})),
+        "action": _action((denial.actions,) if denial else tuple(taken)),
         "names": list({subject: None for subject in subjects if isinstance(subject, str)}),
         "file_ids": list({subject: None for subject in subjects if isinstance(subject, int)}),
         "outcome": "PermissionDenied" if denial else type(outcome).__name__ if isinstance(outcome, Exception) else "ok",

@@ -15,7 +15,6 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.mirrors import MAX_MIRRORS
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import (
-    DELETE,
     GET,
     PUT,
     Chunks,
@@ -26,12 +25,12 @@ from dfs.protocol.messages.rights import (
     Subject,
     Tagged,
     name_of,
+    on_name,
 )
 from dfs.protocol.rights.judge import Principal
 from dfs.protocol.values import TAG, FileId, Properties, When
 
 CREATE_BUCKET, HISTORY = Action.CREATE_BUCKET.value, Action.HISTORY.value
-_ON_MARKERS = {PUT: CREATE_BUCKET, DELETE: Action.DELETE_BUCKET.value}
 _OF_MIRRORS = (Action.HISTORY.value, Action.STAT_PAST.value)
 
 NamedNeed = tuple[int, Named]
@@ -93,9 +92,7 @@ def _must_look(principal: Principal, asked: list[Need]) -> bool:
 def _named(actions: int, subject: Subject) -> NamedNeed:
     assert not isinstance(subject, int | Chunks)
     named = subject.name if isinstance(subject, Former) else subject
-    if actions in _ON_MARKERS and isinstance(named, str | Tagged) and (name := name_of(named)) == top_folder(name):
-        return _ON_MARKERS[actions], name
-    return actions, named
+    return on_name(actions, name_of(named)) if isinstance(named, str | Tagged) else actions, named
 
 
 def resolve(

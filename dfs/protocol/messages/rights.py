@@ -23,6 +23,7 @@ ANY = GET | PUT | LIST | DELETE
 STAT = GET | Action.STAT.value
 ONLY_ADMIN = 0  # no statement gives it
 
+_ON_MARKERS = {PUT: Action.CREATE_BUCKET.value, DELETE: Action.DELETE_BUCKET.value}
 _CORS = "dfs.s3.cors"
 _OF_PROPERTIES = {TAG: Action.PUT_BUCKET_TAGS, _CORS: Action.PUT_CORS, "dfs.s3.encryption": Action.PUT_ENCRYPTION}
 
@@ -87,7 +88,12 @@ Subject = Named | Former | Chunks | int
 """A file id stands for the name that the file or upload has now, or had last."""
 
 Need = tuple[int, Subject]
-"""At least one of these actions.  On the marker of a top folder, PUT is CREATE_BUCKET and DELETE is DELETE_BUCKET."""
+"""At least one of these actions."""
+
+
+def on_name(actions: int, name: str) -> int:
+    """To store or delete the marker of a top folder is to create or delete a bucket."""
+    return _ON_MARKERS[actions] if actions in _ON_MARKERS and name == top_folder(name) else actions
 
 
 def name_of(subject: Named | Former) -> str:
