@@ -7,6 +7,7 @@ import html
 import io
 import json
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -18,7 +19,7 @@ from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from socket import socket
 from typing import Any, cast
-from urllib.parse import SplitResult, unquote, urlsplit
+from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
 from dfs import __version__
 from dfs.gateway.notify.notices import Notice
@@ -71,8 +72,10 @@ class Webhook:
         self._connection, self._path, self._headers = _prepare(url := urlsplit(address))
         if token:
             self._headers["Authorization"] = token.decode() if b" " in token else f"Bearer {token.decode()}"
-        fields = {"Host": url.netloc.rpartition("@")[2], **self._headers, **JSON_HEADERS, "Content-Length": ""}
-        self._head = "\r\n".join([f"POST {self._path} HTTP/1.1", *map(": ".join, fields.items())]).encode()
+        host = url.netloc.rpartition("@")[2]
+        self._origin = f"{url.scheme}://{host}"
+        fields = {"Host": host, **self._headers, **JSON_HEADERS, "Content-Length": ""}
+        self._head = "\r\n".join(map(": ".join, fields.items())).encode()
 
     def post(self, documents: Iterable[dict[str, Any]], seconds: float = 0.0) -> tuple[int, str]:
         end, count = time.monotonic() + seconds, 0
@@ -98,28 +101,45 @@ class Webhook:
         self._connection.close()
 
     def _post(self, body: bytes) -> str:
+        """Follows one redirect that keeps the method, as MinIO does.  It must stay on the same server."""
+        response = self._send(self._path, body)
+        if response is not None and response.status in (307, 308):
+            address = urljoin(self._origin + self._path, response.getheader("Location", ""))
+            if re.fullmatch(f"{re.escape(self._origin)}/[!-~]*", address):
+                response = self._send(address.removeprefix(self._origin), body)
+        return "" if response is None else _outcome(response)
+
+    def _send(self, path: str, body: bytes) -> HTTPResponse | None:
         if self._connection.sock is not None:
             try:
-                return self._exchange(body)
+                return self._exchange(path, body)
             except (ConnectionError, ssl.SSLEOFError):  # the receiver has closed the idle connection
                 self.close()
-        return self._exchange(body)
+        return self._exchange(path, body)
 
-    def _exchange(self, body: bytes) -> str:
-        """One send and one receive for the usual answer.  The requests of http.client cost several times as much."""
+    def _exchange(self, path: str, body: bytes) -> HTTPResponse | None:
+        """Returns None for the usual success, after one send and one receive.  The requests of http.client cost
+        several times as much."""
         if self._connection.sock is None:
             self._connection.connect()
-        connection = self._connection.sock
-        connection.sendall(b"%s%d\r\n\r\n%s" % (self._head, len(body), body))
+        connection, end = self._connection.sock, time.monotonic() + TIMEOUT
+        connection.sendall(b"POST %s HTTP/1.1\r\n%s%d\r\n\r\n%s" % (path.encode(), self._head, len(body), body))
         if _is_whole_success(received := connection.recv(MAX_ANSWER)):
-            return ""
-        with HTTPResponse(cast("socket", _Answer(received, connection))) as response:
+            return None
+        with HTTPResponse(cast("socket", _Answer(received, connection, end))) as response:
             response.begin()
-            if not response.will_close:
-                response.read(MAX_ANSWER)
-            if response.will_close or not response.isclosed():
+            if response.will_close or not _read_to_end(response):
                 self.close()
-        return _outcome(response)
+        return response
+
+
+def _read_to_end(response: HTTPResponse) -> bool:
+    """Whether the whole body has come.  Only the connection depends on that, because the status has decided."""
+    try:
+        response.read(MAX_ANSWER)
+    except (OSError, HTTPException):
+        return False
+    return response.isclosed() and not response.length
 
 
 def _is_whole_success(received: bytes) -> bool:
@@ -131,10 +151,13 @@ def _is_whole_success(received: bytes) -> bool:
 
 
 class _Answer(io.RawIOBase):
-    """Stands for the socket of an HTTPResponse whose first bytes were received already."""
+    """Stands for the socket of an HTTPResponse whose first bytes were received already.
 
-    def __init__(self, received: bytes, connection: socket) -> None:
-        self._received, self._connection = io.BytesIO(received), connection
+    :param end: the monotonic time after which it receives no more.
+    """
+
+    def __init__(self, received: bytes, connection: socket, end: float) -> None:
+        self._received, self._connection, self._end = io.BytesIO(received), connection, end
 
     def makefile(self, mode: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -143,7 +166,11 @@ class _Answer(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self._received.readinto(buffer) or self._connection.recv_into(buffer)
+        if length := self._received.readinto(buffer):
+            return length
+        if time.monotonic() > self._end:
+            raise TimeoutError
+        return self._connection.recv_into(buffer)
 
 
 def user_agent(host: str) -> str:

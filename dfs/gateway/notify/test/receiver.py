@@ -1,6 +1,7 @@
 """A webhook on loopback that keeps what it is sent."""
 
 import json
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
@@ -26,6 +27,14 @@ class KeepingReceiver(Receiver):
         super().__init__(case, handler=_KeepingHandler)
 
 
+class RawReceiver(Receiver):
+    """``answers`` has for each path the pieces that it sends.  It closes the connection after them."""
+
+    def __init__(self, case, answers):
+        self.answers = answers
+        super().__init__(case, handler=_RawHandler)
+
+
 class _Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.heartbeats.append(self.path)
@@ -43,6 +52,14 @@ class _Handler(BaseHTTPRequestHandler):
 
     def log_message(self, *arguments):
         """Nothing goes to stderr."""
+
+
+class _RawHandler(_Handler):
+    def do_POST(self):
+        self.server.calls.append((self.path, self.headers, self.rfile.read(int(self.headers["Content-Length"]))))
+        with suppress(ConnectionError):
+            for piece in self.server.answers[self.path]:
+                self.wfile.write(piece)
 
 
 class _KeepingHandler(_Handler):

@@ -1,5 +1,6 @@
 """When a problem is told, and how it reaches a webhook or a command."""
 
+from itertools import chain, repeat
 from pathlib import Path
 
 from attrs import evolve
@@ -11,7 +12,7 @@ from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, serv
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
-from dfs.gateway.notify.test.receiver import KeepingReceiver, Receiver
+from dfs.gateway.notify.test.receiver import KeepingReceiver, RawReceiver, Receiver
 from dfs.protocol.messages import Alarm, Backups, NotifyTarget, TrashCause, TrashCut, TrashState
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)
@@ -234,6 +235,36 @@ class WebhookTests(SynchronousTestCase):
         changes = (b"200", b"500"), (b"1.1", b"1.0"), (b"OK", b"OK\r\nConnection: close"), (b": 2", b": 20")
         others = [whole[:length] for length in range(len(whole))] + [whole.replace(*each) for each in changes]
         self.assertEqual(list(filter(delivery._is_whole_success, others)), [])
+
+    def test_status_decides(self):
+        """An event is taken with a 2xx status, even if the body of the answer is cut short or has no end."""
+        head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+        for pieces in [head, b"5\r\nok"], chain([head], repeat(b"2\r\nok\r\n")):
+            receiver = RawReceiver(self, {"/events": pieces})
+            self.assertEqual((self.webhook(receiver).post([{}]), len(receiver.calls)), ((1, ""), 1))
+
+    def test_endless_answer(self):
+        """The time to answer holds for the whole answer, and not for each piece."""
+        self.patch(delivery, "TIMEOUT", 0.2)
+        receiver = RawReceiver(self, {"/events": repeat(b"HTTP/1.1 100 Continue\r\n\r\n")})
+        self.assertEqual(self.webhook(receiver).post([{}]), (0, "it did not answer within 0.2 s"))
+
+    def test_redirects(self):
+        """FastAPI and Flask redirect for a missing slash.  The token goes to no other server, and a loop ends."""
+        receiver = RawReceiver(self, {"/events/": [b"HTTP/1.0 200 OK\r\n\r\n"]})
+        for status, location, paths in (
+            (307, f"http://{receiver.address}/events/", ["/events", "/events/"]),
+            (308, "events/", ["/events", "/events/"]),
+            (307, "/events", ["/events", "/events"]),
+            (307, f"https://{receiver.address}/events/", ["/events"]),
+            (302, "/events/", ["/events"]),
+        ):
+            receiver.answers["/events"] = [f"HTTP/1.0 {status} Moved\r\nLocation: {location}\r\n\r\n".encode()]
+            receiver.calls.clear()
+            expected = (1, "") if "/events/" in paths else (0, f"it answered {status} Moved")
+            self.assertEqual(self.webhook(receiver, b"secret").post([{}]), expected)
+            found = [(path, headers["Authorization"], body) for path, headers, body in receiver.calls]
+            self.assertEqual(found, [(path, "Bearer secret", b"{}") for path in paths])
 
     def test_probe(self):
         """A test posts nothing to a target of events, and fails only if it is away or refuses the token."""
