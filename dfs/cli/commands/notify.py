@@ -14,6 +14,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import WORDS, arn_of, events_from_words, words_of
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
+from dfs.runtime.settings import pasted
 
 ADD_ONE = "add one with `dfs notify add URL`"
 
@@ -132,7 +133,9 @@ def _read_token(options: argparse.Namespace) -> None:
     if options.name == "":
         raise UsageError("--name needs a name", "see dfs notify add --help")
     if options.token == "-":
-        options.token = sys.stdin.readline().strip()
+        options.token = pasted(sys.stdin.readline())
+        if not options.token:
+            raise UsageError("no token was read from stdin", "for a target without one, leave out --token")
 
 
 def _events_flags(parser: Parser) -> None:

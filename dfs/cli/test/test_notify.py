@@ -1,5 +1,11 @@
 """`dfs notify` for the events of buckets, on a simulated cluster."""
 
+import io
+import sys
+from argparse import Namespace
+
+from dfs.cli.commands import notify
+from dfs.cli.errors import UsageError
 from dfs.cli.test.test_history import HistoryCase
 
 HOOK = "http://hook.invalid/"  # never connected to
@@ -19,6 +25,13 @@ class EventTests(HistoryCase):
         self.assertIn("*.jpg", self.dfs("notify events p --off --to other"))
         self.assertIn("no target", self.dfs("notify events p --off"))
         self.assertEqual(self.document("notify remove app")[0]["targets"], [])
+
+    def test_token_from_stdin(self):
+        """It is read as it was pasted.  An empty one does not take the place of the target's token."""
+        self.patch(sys, "stdin", io.StringIO("\ufeffSECRET\r\n"))
+        notify._read_token(options := Namespace(name="app", token="-"))
+        self.assertEqual(options.token, "SECRET")
+        self.assertRaises(UsageError, notify._read_token, Namespace(name="app", token="-"))
 
     def test_refusals(self):
         """Each says what is wrong."""
