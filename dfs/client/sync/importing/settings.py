@@ -336,7 +336,7 @@ NEAREST = {
     "ACL": "`dfs public` and `dfs user` give rights",
     "encryption": "a disk key encrypts all buckets (`dfs serve --disk-key-file`)",
     "replication": "`dfs mirror` keeps a copy in another place",
-    "website": "`dfs public` serves files to everyone",
+    "website": "start `dfs serve` with --website-domain, and set it again with `aws s3 website`",
     "access logging": "DFS_AUDIT=all logs each request",
 }
 """What dfs has in place of the settings that are never imported."""
