@@ -333,6 +333,18 @@ class ListenerTests(EventCase):
         self.assertEqual(self.gateway.services.listeners, 0)
         self.assertRaises(BadRequest, self.do, self.fs.history.changes("box"))
 
+    def test_home_folder(self):
+        """A policy that lists only one prefix lets its user hear of that prefix, unless listening is denied."""
+        home = statement("ListBucket", "box") | {"Condition": {"StringLike": {"s3:prefix": "own/*"}}}
+        others = statement("GetObject", "box/own/*"), statement("GetObject", "box/own/*.jpg")
+        sockets = []
+        for number, other in enumerate((*others, statement("ListenBucketNotification", "box", effect="Deny"))):
+            self.do(self.fs.users.set_policy(f"p{number}", policy(home, other).encode()))
+            login = self.do(self.fs.users.add(f"user{number}", policies=[f"p{number}"]))
+            sockets.append(self.listen(keys=(login.access_key_id, login.secret_access_key)))
+        self.put("own/a", "secret")
+        self.assertEqual([self.heard(each) for each in sockets], [["own/a"], ["own/a"], []])
+
     def test_refusals(self):
         """A listener needs the right to list, an event that is sent, and a free place."""
         self.patch(events, "MAX_LISTENERS", 1)

@@ -11,7 +11,7 @@ from dfs.client.s3_metadata import properties_of, tags_of
 from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ON_OBJECTS
-from dfs.protocol.messages.rights import Below, Named, Tagged, name_of
+from dfs.protocol.messages.rights import Below, Listing, Named, Tagged, name_of
 from dfs.protocol.patterns import overlap
 from dfs.protocol.rights.judge import Principal
 
@@ -78,9 +78,17 @@ def action_of(operation: str, of_version: bool) -> int:
     return (_OF_VERSIONS if of_version else OF_OPERATIONS)[operation].value
 
 
+def _may_listen_somewhere(user: Principal, folder: str) -> bool:
+    """Listening comes with listing, also with that of one prefix.  The cluster leaves out the other names."""
+    action = Action.LISTEN.value
+    return user.allows(action, Below(folder)) or user.listing(action, Listing(folder)).has_some(folder)
+
+
 def may_view(user: Principal, action: int, subject: Named) -> bool:
     """A rule in the bucket lets the user on to the cluster's own check, and so does having no policy."""
     folder = top_folder(name_of(subject))
+    if action == Action.LISTEN and _may_listen_somewhere(user, folder):
+        return not user.denies(action, folder)
     if user.allows(action, subject) or (not action & ON_OBJECTS and user.allows(action, folder)):
         return not user.denies(action & ~ON_OBJECTS, folder)
     return _has_rule(user, folder) or not user.has_policies
