@@ -21,6 +21,10 @@ VALUES = f"image.repository={IMAGE},image.tag=latest,existingSecret=keys,replica
 class ChartTests(EngineCase):
     needs_own_engine = True  # a cluster that the machine knows may be one that is in use
 
+    def _start_engine(self) -> None:
+        self.script(KUBE, "fetch")
+        super()._start_engine()
+
     def kube(self, *words: str) -> str:
         return self.script(KUBE, "run", self.engine, *words)
 
