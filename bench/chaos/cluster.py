@@ -38,6 +38,9 @@ SETTINGS = {
 MIRROR = ("far", f"dfs:{COPY}", "--to", FAR_LOGIN)
 SETTLE = 180.0
 """Seconds after a fault within which the cluster must be whole."""
+FULL_READ = 900.0
+"""Seconds for a command that reads all stored bytes.  The clients store several GB in an hour."""
+FULL_READERS = (("fsck", "--repair"), ("fsck", "--deep"), ("mirror", "check"))
 
 
 @define(eq=False)
@@ -198,7 +201,12 @@ class Cluster(Laboratory):
 
     def attempt(self, *words: str, **changes: str) -> subprocess.CompletedProcess[bytes]:
         """Run a command with the saved login.  Its errors go to a log."""
-        done = self.run_dfs(*words, data=b"", **changes)
+        usual = self.command_timeout
+        self.command_timeout = FULL_READ if words[:2] in FULL_READERS else usual
+        try:
+            done = self.run_dfs(*words, data=b"", **changes)
+        finally:
+            self.command_timeout = usual
         with Path(self.folder, "commands.err").open("ab") as log:
             log.write(done.stderr)
         return done
@@ -223,12 +231,12 @@ class Cluster(Laboratory):
         for name, process in running.items():
             require(process.poll() is None, f"{name} has ended by itself")
 
-    def wait_for(self, amiss: Callable[[], str]) -> None:
+    def wait_for(self, amiss: Callable[[], str], seconds: float = SETTLE) -> None:
         """Until ``amiss`` has nothing to say."""
-        latest = time.monotonic() + SETTLE
+        latest = time.monotonic() + seconds
         while sentence := amiss():
             if time.monotonic() > latest:
-                raise AssertionError(f"after {SETTLE:.0f} s {sentence}\n{self.situation()}")
+                raise AssertionError(f"after {seconds:.0f} s {sentence}\n{self.situation()}")
             self.watch(1.0)
 
     def wait_until_whole(self) -> None:

@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from bench.chaos.cluster import Cluster, Machine
+from bench.chaos.cluster import FULL_READ, Cluster, Machine
 from bench.chaos.rot import flip_bits
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS
@@ -215,7 +215,7 @@ class Faults:
 
     def _repair(self) -> None:
         cluster = self._cluster
-        cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "")
+        cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "", FULL_READ)
 
     def _store_lasting_file(self, folder: Path) -> list[Path]:
         """The clients may delete all else before its damage is noticed.  Returns the new pieces in the folder."""
