@@ -30,6 +30,7 @@ from dfs.chunkserver.files.quarantine import Entry
 from dfs.chunkserver.files.reader import READ, ChunkReader
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.rounds import Rounds
+from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, RemovalKind, SetAside
 from dfs.protocol.values import ChunkRef, FileId, Generation, may_delete
@@ -303,7 +304,9 @@ class QuarantineReview:
         length = reader.footer.length
         if reader.footer.sha256 != sha256:
             raise ReplicaCorrupt(f"{self._node} has bytes that differ from the committed ones", nodes=(self._node,))
-        writing = self._store.begin(ref, max(1, length), length, reader.footer.description, is_upload=False)
+        writing = self._store.begin(
+            ref, max(1, length), length, reader.footer.description, is_upload=False, has_fast_hash=is_fast(sha256)
+        )
         try:
             for offset in range(0, length, READ):
                 await writing.append(await self._store.disk.run(reader.read, offset, READ))

@@ -10,14 +10,16 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files import quarantine
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import Entry, parse
-from dfs.chunkserver.test.fakes import CLUSTER, REF, held_by, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, REF, blocks_of, held_by, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.chunkserver.upkeep.quarantine import BATCH, QuarantineReview
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
+from dfs.protocol.digests import hash_of
 from dfs.protocol.errors import Forbidden, ReplicaCorrupt, ReplicaNotFound, Unavailable
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, SetAside
+from dfs.protocol.redundancy import FIRST_SHARD
 from dfs.protocol.values import HISTORY_SHIFT, ChunkRef, FileId, Generation, chunk_id
 
 KEEP, ADMIT, DELETE = QuarantineVerdict.KEEP, QuarantineVerdict.ADMIT, QuarantineVerdict.DELETE
@@ -298,6 +300,14 @@ class OrderTests(KeepingCase):
             numbers.add(held.number)
         self.restart()
         self.assertEqual(held_by(self.store, REF), held)
+
+    def test_restore_fast_hash(self) -> None:
+        """S17: a trimmed shard that is known by its fast hash is served again too."""
+        shard, fast = ChunkRef(REF.file_id, FIRST_SHARD, REF.generation), hash_of([CONTENT], True)
+        writing = self.store.begin(shard, len(CONTENT), len(CONTENT), has_fast_hash=True)
+        self.successResultOf(Deferred.fromCoroutine(writing.finish(blocks_of(CONTENT), len(CONTENT), fast)))
+        held = self.successResultOf(Deferred.fromCoroutine(self.keeper.restore(shard, fast)))
+        self.assertEqual((held.sha256, self.read(shard), self.files()), (fast, CONTENT, []))
 
     def test_restore_refuses(self) -> None:
         """S07: other bytes than the committed ones, rotten ones and absent ones are not served again."""
