@@ -6,7 +6,10 @@ guest() { curl -s --cacert "$SSL_CERT_FILE" -o body -w '%{http_code}' "$AWS_ENDP
 mc mb "dfs/$BUCKET"
 mc mirror tree "dfs/$BUCKET"
 test "$(guest deep/er/100%25.bin)" = 403
-(timeout 20 mc watch "dfs/$BUCKET" 2>&1 || true) | grep 'not supported'
+mc watch --json "dfs/$BUCKET" > heard & watcher=$!
+for _ in $(seq 100); do mc cp -q tree/empty "dfs/$BUCKET/watched"; if grep -q /watched heard; then break; fi; done
+kill $watcher
+grep 'watched.*s3:ObjectCreated:Put' heard
 mc anonymous set download "dfs/$BUCKET/deep"
 mc anonymous get "dfs/$BUCKET/deep" | grep download
 test "$(guest deep/er/100%25.bin)" = 200
