@@ -223,6 +223,8 @@ class Guard:
             line |= describe_temporary(caller.token)
         if caller.key == ANONYMOUS:
             is_stranger = isinstance(outcome, Exception)
+        elif peer.user and caller.gateway is None:  # it has proven its key, even if that is revoked by now
+            is_stranger = False
         else:
             is_stranger = owner is None and (caller.key is not None or self._services.machine.accounts.protected)
         if isinstance(request, LOOKUPS) and isinstance(outcome, PermissionDenied) and self._is_gateway(caller):
