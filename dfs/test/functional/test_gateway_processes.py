@@ -21,13 +21,15 @@ class GatewayProcessesTests(ServeCase):
         """Pipelined requests leave a gateway no time to wait, however slow this client is."""
         while not done.is_set():
             with contextlib.suppress(OSError), socket.create_connection((self.address(1), 9000), TIMEOUT) as connection:
+                connection.sendall(REQUESTS)  # one batch stays ahead, for the time in which this thread does not run
+                answers = b""
                 while not done.is_set():
                     connection.sendall(REQUESTS)
-                    answers = b""
                     while answers.count(b"ok\n") < 200:
                         if not (piece := connection.recv(1 << 16)):
                             raise ConnectionError
                         answers += piece
+                    answers = answers.split(b"ok\n", 200)[-1]
 
     def load(self):
         """Until the event is set."""
