@@ -95,7 +95,7 @@ async def open_member(
     storage.machine_reserved = lambda: machine.reserved
     try:
         check_identity(storage.identity, config.node, config.cluster_id)
-        check_members(storage.identity, config.members, storage.membership_changed)
+        check_members(storage.identity, config.members, storage.membership_changed or config.join)
         durable: int = await apply_lane.run(machine.durable_index)
         return _opened(storage, await log_lane.run(storage.view), applied, durable)
     except Exception:

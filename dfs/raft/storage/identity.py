@@ -76,12 +76,13 @@ def check_identity(found: Identity, node: str, cluster_id: bytes | None) -> None
         )
 
 
-def check_members(found: Identity, members: Collection[str], changed: bool = False) -> None:
+def check_members(found: Identity, members: Collection[str], log_decides: bool = False) -> None:
     """Raise WrongCluster with a sentence where the flags name other members than the founders that the folder knows:
-    two lists under one key would be two clusters.  Addresses are the flags' to say; and once the membership
-    was ``changed``, or where the member joined later, the log alone says who belongs.  Raises StorageCorrupt for
-    members that cannot be read."""
-    if changed or not found.configuration:
+    two lists under one key would be two clusters.  Addresses are the flags' to say.  Raises StorageCorrupt for
+    members that cannot be read.
+
+    :param log_decides: the membership was changed, or the flags are those for joining, which name no founders."""
+    if log_decides or not found.configuration:
         return
     try:
         configuration = decode_configuration(found.configuration)

@@ -201,7 +201,7 @@ class Cluster:
         if name in self.joined:
             changes = {"join": True, "cluster_id": derived_cluster_id(self.addresses), **changes}
         members = {**self.addresses, **self.joined} if name in self.joined else self.addresses
-        return NodeConfig(name, members, **{**self.settings, **changes})
+        return NodeConfig(name, **{"members": members, **self.settings, **changes})
 
     def join(self, name: str, **changes: Any) -> Member:
         """A new machine, started with the flag that says join; ``addresses`` stay the founders'."""

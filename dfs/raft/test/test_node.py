@@ -207,6 +207,19 @@ class LifeTests(SynchronousTestCase):
         self.assertEqual(node_of(member).identity, incarnation)
         self.assertEqual(cluster.settle(), (b"one",))
 
+    def test_founder_with_the_flags_for_joining(self) -> None:
+        """Those name no founders.  `dfs serve` gives them to a founder that was put back to before others joined."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        cluster.settle()
+        config = cluster.config("a")
+        flags = {"members": {**config.members, "later": "later:1"}, "cluster_id": config.founding().cluster}
+        cluster.kill("a")
+        self.assertRaises(WrongCluster, cluster.start, "a", **flags)
+        cluster.kill("a")
+        cluster.start("a", join=True, **flags)
+        self.assertEqual(cluster.settle(), (b"one",))
+
     def test_corrupt_vote_refuses(self) -> None:
         """R04: with both copies of term and vote damaged the member does not start."""
         cluster = Cluster()
