@@ -11,6 +11,7 @@ from dfs.client.errors import BadRequest
 from dfs.client.watch import FileEvent
 from dfs.protocol.messages.events import MAX_EVENT_RULES, MAX_RULE_EVENTS, EventRule
 from dfs.protocol.messages.history import Cause, ChangeKind
+from dfs.protocol.patterns import Pattern, escaped
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
@@ -66,17 +67,13 @@ def sent_for(events: tuple[str, ...]) -> frozenset[str]:
 
 def asks_for(rule: EventRule, event: FileEvent) -> bool:
     """As at MinIO, a ``*`` in the prefix or the suffix stands for any text."""
-    if name_of(event) not in sent_for(rule.events):
-        return False
-    key, (first, *inner, last) = event.name.partition("/")[2], f"{rule.prefix}*{rule.suffix}".split("*")
-    if not key.startswith(first):
-        return False
-    at = len(first)
-    for part in inner:
-        if (found := key.find(part, at)) < 0:
-            return False
-        at = found + len(part)
-    return key[at:].endswith(last)
+    key = event.name.partition("/")[2]
+    return name_of(event) in sent_for(rule.events) and _pattern(rule.prefix, rule.suffix).matches(key)
+
+
+@lru_cache(1024)
+def _pattern(prefix: str, suffix: str) -> Pattern:
+    return Pattern("*".join(map(escaped, f"{prefix}*{suffix}".split("*"))))
 
 
 def check(rule: EventRule) -> EventRule:

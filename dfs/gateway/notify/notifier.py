@@ -24,6 +24,7 @@ from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
 from dfs.protocol import messages as m
+from dfs.protocol.messages.audit import cut
 from dfs.runtime.errors import SettingError
 
 INTERVAL = 2.0
@@ -241,7 +242,7 @@ class Notifier:
 
     def _note_failure(self, target: m.NotifyTarget, failure: str) -> None:
         """Keep the outcome of the last attempt for `dfs notify list`, and log a failure that is new."""
-        failure = failure.encode(errors="replace")[:500].decode(errors="ignore")
+        failure = cut(failure, 500)
         if (outbox := self._outboxes.get(target)) and failure != outbox.failure:
             outbox.failure = failure
             if failure:

@@ -13,6 +13,7 @@ from attrs import evolve
 from dfs.protocol.messages import Action, Layer, Statement
 from dfs.protocol.messages.permits import MANAGING, STORED_ACTIONS, NamedPolicy, Permit, actions_of, joined
 from dfs.protocol.messages.users import Right, Rule, User
+from dfs.protocol.patterns import overlap
 from dfs.protocol.rights.judge import Principal, Rules
 from dfs.protocol.rights.statements import of_policy, of_rules
 
@@ -45,7 +46,7 @@ def narrowed(principal: Principal, policy: NamedPolicy, label: str) -> Principal
         Permit(max(own.prefix, other.prefix), own.actions & other.actions)
         for own in _permits(principal.user)
         for other in limit.user.allowed
-        if own.prefix.startswith(other.prefix) or other.prefix.startswith(own.prefix)
+        if overlap(own.prefix, other.prefix)
     )
     shown = User(principal.name, allowed=joined(both), denied=joined((*principal.user.denied, *limit.user.denied)))
     layer = Layer(label, tuple(each.for_user(principal.unique_name) for each in of_policy(policy, label)))
