@@ -23,6 +23,7 @@ from dfs.protocol.messages import GatewayRefusal
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
 from dfs.protocol.messages.users import MAX_CHOSEN
 from dfs.protocol.values import MAX_NAME
+from dfs.runtime.errors import SettingError
 
 REPORT_AFTER = 1.0  # seconds
 DELAY = 1.0
@@ -101,7 +102,7 @@ class Refusals:
             await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)
         except UnknownRequest:
             _log.debug("the leader is of 0.4.0, and takes no refusals for its audit log")
-        except DFSError:
+        except (DFSError, SettingError):
             self._left_out = min(self._left_out + left_out + found.total(), 1 << 31)
         self._timer = None
         self._report_later()
