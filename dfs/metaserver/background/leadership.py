@@ -158,8 +158,8 @@ class Leadership:
         await leader.feature_level.pin_floor()
         if len(services.members) == 1:  # otherwise a job asks, because a member may be slow to answer
             await leader.feature_level.ask()
+        await forks.begin_run(leader)  # first, so that a run tells where two histories part
         await clock.set_clock(leader)
-        await forks.begin_run(leader)
         await table_changes.load(leader)
         if leader.active:
             leader.loaded = True

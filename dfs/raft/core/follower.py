@@ -34,6 +34,9 @@ def append(s: State, sender: str, request: AppendRequest) -> None:
         hint_term = log.term(hint) or 0
         s.send(sender, AppendReply(s.term, False, s.needs_snapshot, request.round, previous, hint, hint_term))
         return
+    if index := log.mismatch(request.entries):
+        _leave_other_history(s, index)
+        return
     s.is_appending = bool(request.entries)
     verified = previous + len(request.entries)
     _store(s, request.entries)
@@ -54,6 +57,21 @@ def _well_formed(s: State, request: AppendRequest) -> bool:
             return False
         term = entry.term
     return True
+
+
+def _leave_other_history(s: State, index: int) -> None:
+    """The entry at ``index`` has the term of the leader's, but other bytes.  So a majority was put back to an older
+    state, and has used that term again.  The leader's entries must never be appended to ours.
+
+    If more than the term's no-op is committed here, this member stays as it is, and the owner of the node sees that the
+    two have parted.  Otherwise it drops the rest.  The leader may have counted that, so it has to be elected again."""
+    first = s.log.agreement(index, (s.log.term(index) or 0) - 1) + 1
+    if s.commit > first or s.commit >= index:
+        s.trace(f"ignores the leader, whose entry {index} is of another history")
+        return
+    s.trace(f"drops entries of another history, its log ended at {s.log.last_index}")
+    _truncate(s, s.commit + 1 if s.commit == first else first)
+    s.follow(s.term + 1, None)
 
 
 def _store(s: State, entries: tuple[Entry, ...]) -> None:

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import takewhile
 
 from dfs.raft.core.types import CoreHalted, LogView, SnapshotMark
 from dfs.raft.messages import Entry
@@ -110,6 +111,15 @@ class Log:
             return self.last_checksum
         position = index - 1 - self._cache_first
         return self._cache[position].checksum if 0 <= position < len(self._cache) else 0
+
+    def mismatch(self, entries: Sequence[Entry]) -> int:
+        """The index of an entry here whose checksum contradicts those of the leader's ``entries``, although the terms
+        agree; 0 if none is known to.  The caller has compared the term of the entry before them."""
+        if not entries:
+            return 0
+        held = takewhile(lambda entry: self.term(entry.index) == entry.term, entries)
+        links = (entries[0].index - 1, entries[0].previous), *((entry.index, entry.checksum) for entry in held)
+        return next((index for index, sum_ in links if sum_ and self.checksum_before(index + 1) not in (0, sum_)), 0)
 
     def append(self, entries: Sequence[Entry]) -> None:
         """Add entries that follow the last one."""
