@@ -145,8 +145,9 @@ def is_prefix(earlier: Lineage, later: Lineage) -> bool:
     """Whether the log of ``later`` goes on from that of ``earlier``, also in the entries that are no changes."""
     if not earlier.runs or earlier.runs[-1] not in later.runs:
         return False
-    following = later.runs[later.runs.index(earlier.runs[-1]) + 1 :]
-    return earlier.index < following[0].index if following else earlier.index <= later.index
+    if following := later.runs[later.runs.index(earlier.runs[-1]) + 1 :]:  # a no-op comes before each run
+        return earlier.index < following[0].index and earlier.changes <= following[0].changes
+    return earlier.index <= later.index
 
 
 def have_parted(one: Lineage, other: Lineage) -> bool:
