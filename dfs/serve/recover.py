@@ -14,13 +14,13 @@ from attrs import evolve
 
 from dfs.client.admin.rebuild import Rebuild, Settings
 from dfs.client.admin.recovery import Verdict
-from dfs.client.admin.status import ask_all, leader_of
+from dfs.client.admin.status import ask, ask_all, leader_of
 from dfs.client.api import connect
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.disk.errors import NotFound
-from dfs.protocol.lineage import contains, have_parted
-from dfs.protocol.messages import EndForks, LineageReport, Status
+from dfs.protocol.lineage import Order, compare, contains, have_parted
+from dfs.protocol.messages import EndForks, GetLineage, LineageReport, Status
 from dfs.protocol.messages.forks import MAX_FORKS
 from dfs.protocol.values import LOST, NodeState
 from dfs.raft.errors import StorageCorrupt
@@ -99,6 +99,7 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
 async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell: Callable[[str], None]) -> str:
     """Returns "" if it has made a member, which is still to be finished."""
     found, errors = await survivors.find(machine, runtime)
+    others = await _without_parted(machine, runtime, found, others)
     found, others = _without_stale_tables(machine, found, others)
     current, served = _current(machine, found), machine.memory.position
     whole = [each for each in current if each.has_tables]
@@ -115,7 +116,7 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell:
             raise CommandFailed(f"the cluster needs no recovery: {count} members are there", NOT_NEEDED, 2)
     for view in others:
         if view.applied > (whole[0].end.index if whole else 0):
-            raise CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
+            raise _knows_more(view)
     present = [witnesses.folder_witness(machine, each.disk, METADATA, None) for each in current]
     bases = Bases(
         [_base(machine, each.disk, survivor=each) for each in whole],
@@ -124,6 +125,27 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell:
         EndForks(tuple(filter(None, present))),
     )
     return await new_member.make(machine, runtime, tell, bases, None if whole else _with_log(machine, current, others))
+
+
+async def _without_parted(
+    machine: Machine, runtime: Runtime, found: list[Survivor], others: list[Status]
+) -> list[Status]:
+    """The members elsewhere that ours could go on with.  Raises CommandFailed if one of the rest is ahead of ours."""
+    if (own := next((each.lineage for each in _current(machine, found) if each.has_tables), None)) is None:
+        return others
+    addresses, parted = {each.name: each.address for view in others for each in view.members}, set()
+    for view in (view for view in others if addresses.get(view.node)):
+        with suppress(DFSError):  # 0.4.0 cannot tell
+            theirs = (await ask(runtime, addresses[view.node], GetLineage(False), LineageReport, machine.login)).lineage
+            if have_parted(own.committed, theirs):
+                parted.add(view.node)
+                if compare(own.logged, theirs) is Order.AHEAD:
+                    raise _knows_more(view)
+    return [view for view in others if view.node not in parted]
+
+
+def _knows_more(view: Status) -> CommandFailed:
+    return CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
 
 
 def _base(machine: Machine, disk: Disk, name: str = METADATA, survivor: Survivor | None = None) -> Base:

@@ -251,6 +251,11 @@ class Service:
                 "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "
                 f"{look}Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
             )
+        if self._steward.sides.have_parted:
+            return (
+                "nothing is served, because disks were put back to an older state, and the metadata members cannot go "
+                f"on together. {look}Bring missing members back; or go on from the newest state: {recovery}"
+            )
         if obstacle := self._lost_tables.obstacle:
             return (
                 f"nothing is served, because the tables of all members are damaged and cannot be replaced: "

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import combinations
 from typing import Any
 
 from attrs import evolve
@@ -36,11 +37,13 @@ RIVALS_FRESH = 60.0  # seconds for which it is asked in every round; later that 
 
 class Sides:
     """:ivar served: what our leader said in the latest round.  None without one, or if it is too old to say it.
+    :ivar have_parted: two members cannot go on together, as of the last time that all were asked.
     :param dead_after: seconds for which a side may be without a leader, or wait for further disks.
     """
 
     def __init__(self, machine: Machine, servers: Servers, runtime: Runtime, dead_after: float) -> None:
         self.served: LineageReport | None = None
+        self.have_parted = False
         self._machine, self._servers, self._runtime, self._dead_after = machine, servers, runtime, dead_after
         self._led_at = self._asked_at = self._now()
         self._behind: set[str] = set()  # members that were started although they are
@@ -192,6 +195,8 @@ class Sides:
 
         addresses = dict.fromkeys((*machine.addresses, *machine.rivals))
         reports = [each for each in await gather(self._runtime.reactor, map(one, addresses)) if each is not None]
+        members = [each.lineage for each in reports if each.node in machine.notes.members]
+        self.have_parted = any(have_parted(*pair) for pair in combinations(members, 2))
         epoch = epoch_of(status["term"])
         if too_old and epoch > machine.notes.epoch and all(epoch_of(each.term) != epoch for each in reports):
             machine.follow(epoch, {each["name"]: each["address"] for each in status["meta"] if each["address"]})
