@@ -31,7 +31,7 @@ KIND = 5
 
 @frozen
 class MemberLineage:
-    """:ivar committed: up to the last entry that it knows to be committed.  It may lack the last second before a crash.
+    """:ivar committed: up to the last entry that it knows to be committed.  It may lack the two seconds before a crash.
     :ivar logged: up to the end of its log.  No majority lacks an acknowledged change there.
     :ivar end: of its log; None if that was not read.
     """
@@ -41,10 +41,10 @@ class MemberLineage:
     end: LogEnd | None = None
 
     def acknowledged(self, epoch: int | None) -> Lineage:
-        """What a cluster of that epoch must contain, for this member to be of no further use.
+        """What a cluster of that epoch must contain, or else its history has forked.
 
         The end of its log counts only if a recovery has gone on without it, from members that may lack that end.
-        Otherwise it would have reached the cluster, had it been committed."""
+        Otherwise it is most likely a proposal that Raft has dropped."""
         is_doubtful = self.end is not None and self.end.epoch != epoch
         return self.logged if is_doubtful else self.committed
 

@@ -13,7 +13,7 @@ from attrs import evolve
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.metaserver.lineage_file import NOTHING
-from dfs.protocol.lineage import contains
+from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.protocol.messages.forks import MAX_WHERE, with_witness
 from dfs.raft.survivor import epoch_of
@@ -48,10 +48,14 @@ def _witnesses(machine: Machine, epoch: int) -> Iterator[Fork | None]:
     yield Fork(machine.memory.position, "")
 
 
-def _is_in_doubt(disk: Disk, name: str, epoch: int) -> bool:
-    """Whether its log is damaged, and a recovery may have gone on without changes that are still in it."""
-    member = disk.lineages[name]
-    return bool(epoch) and member is not None and member.end is None and member is not NOTHING
+def _is_in_doubt(disk: Disk, name: str, epoch: int, served: Lineage) -> bool:
+    """Whether its log may hold an acknowledged change that the served state lacks, although nothing proves it.
+
+    Either the log ends with a change that it does not know to be committed, and the others may have been put back.  Or
+    it is damaged, and a recovery has gone on without it."""
+    if (member := disk.lineages[name]) is None or member is NOTHING:
+        return False
+    return bool(epoch) if member.end is None else not contains(served, member.logged)
 
 
 async def report(machine: Machine, client: Client, served: LineageReport) -> None:
@@ -59,8 +63,9 @@ async def report(machine: Machine, client: Client, served: LineageReport) -> Non
     epoch = epoch_of(served.term)
     for disk, _ in machine.in_use():
         for name in disk.lineages.keys() - {METADATA}:
-            witness = None if _is_in_doubt(disk, name, epoch) else folder_witness(machine, disk, name, epoch)
-            if witness and contains(served.lineage, witness.lineage):
+            witness = folder_witness(machine, disk, name, epoch)
+            is_contained = witness is not None and contains(served.lineage, witness.lineage)
+            if is_contained and not _is_in_doubt(disk, name, epoch, served.lineage):
                 disk.discard(name)
     for witness in list(filter(None, _witnesses(machine, epoch))):
         if with_witness(served.forks, served.lineage, witness) != served.forks:
@@ -77,7 +82,7 @@ def kept(machine: Machine, served: LineageReport | None) -> list[str]:
             witness = folder_witness(machine, disk, name, machine.notes.epoch)
             is_given_up = witness is None or (served is not None and any(f.settles(witness) for f in served.forks))
             if witness and served and contains(served.lineage, witness.lineage):
-                is_given_up |= _is_in_doubt(disk, name, machine.notes.epoch)
+                is_given_up |= _is_in_doubt(disk, name, machine.notes.epoch, served.lineage)
             found += [f"{disk.contents.path}/{name}"] if is_given_up and disk.contents else []
     return found
 

@@ -28,7 +28,7 @@ from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import World
 
 PATIENCE = 5.0
-SETTLED = 1.5
+SETTLED = 2.0
 """Seconds after which each member has recorded that a change is committed."""
 
 OUTCOMES = (

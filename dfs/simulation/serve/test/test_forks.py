@@ -1,7 +1,9 @@
 """Disks that are put back, copied and read elsewhere (S85 to S87)."""
 
 from dfs.metaserver import lineage_file
+from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster.lineage import has_issued
+from dfs.metaserver.apply.commands import AdvanceTime
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
@@ -10,7 +12,9 @@ from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.cluster.disk_view import clone, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.ledger import RENAMED
+from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 
@@ -141,6 +145,62 @@ class PutBackTests(ForkCase):
         self.put_back(image, founder, ONE)
         self.wait()
         self.assertEqual((self.names()[0], self.forks(), self.kept(founder)), (name, [], []))
+
+    def test_change_before_a_power_cut(self):
+        """A member has it, but has not recorded that it is committed.  It is replaced, and its folder kept (S85)."""
+        nas = self.machine(4)
+        self.wait()
+        image, leader = self.owner.take_image(), self.ask(lambda client: client.membership.members()).leader
+        last = next(path for path, drive in nas.drives.items() if record_of(drive).member not in ("", leader))
+        others = [path for path in nas.drives if path != last]
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
+        self.wait(0.05)
+        self.put_back(image, nas, *others, mounted=others)
+        self.wait()
+        nas.mount(last)
+        self.wait()
+        self.assertEqual((self.names(), self.kept(nas)), (["files/00"], [last]))
+        (problem,) = self.do(self.owner.problems(ProblemKind.METADATA_SET_ASIDE))
+        self.assertIn("may have changes that the cluster lacks", problem.sentence)
+
+    def test_one_entry_that_is_no_change(self):
+        """The others have their no-op in its place.  Only the terms show that, and the member is replaced (S85)."""
+        nas = self.machine(3)
+        self.wait()
+        image = self.owner.take_image()
+        (leading,) = filter(None, (getattr(node.program, "_leadership", None) for node in nas.launcher.nodes()))
+        self.do(leading.leader.services.database.propose(AdvanceTime(), Changed))
+        self.wait(SETTLED)
+        self.owner.put_back(image, nas, (ONE, TWO), with_memory=True)
+        del nas.system.mounts[THREE]
+        nas.start()
+        self.wait(SETTLED)
+        nas.mount(THREE)
+        self.wait()
+        members = self.ask(lambda client: client.membership.members()).members
+        self.assertEqual(([each.caught_up for each in members], self.logs.failures), ([True] * 3, []))
+
+    def test_parted_members_are_no_majority(self):
+        """Two of three answer, but one has gone on from an older state.  The recovery is that of the newer (S85)."""
+        old, lost, new = (self.machine(1) for _ in range(3))
+        self.wait()
+        image = self.owner.take_image()
+        name = self.renamed(new)
+        new.cut_power()
+        for each in old, lost:
+            self.owner.put_back(image, each, [ONE], with_memory=True)
+        for each in old, lost:
+            each.start()
+        self.wait(DEAD_AFTER)
+        lost.cut_power()
+        self.wait()
+        new.start()
+        self.wait()
+        self.assertIn("disks were put back to an older state", new.told[-1])
+        self.recover(old)
+        self.assertIn("knows more", old.refusals[-1])
+        self.recover(new)
+        self.assertEqual((self.names()[0], self.forks()), (name, []))
 
     def test_file_follows_the_tables(self):
         """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""
