@@ -14,7 +14,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 
 from twisted.logger import Logger
 
-from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound, ReadOnly, SyncFailed
+from dfs.disk.errors import MEDIA_ERRORS, DiskError, DiskFull, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import IDisk
 
 _log = Logger()
@@ -57,11 +57,16 @@ def read_either(disk: IDisk, path: str, is_sound: IsSound) -> bytes:
 
 
 def write_draft(disk: IDisk, path: str, content: bytes) -> None:
-    """Write NAME.new durably, but for its name."""
-    with closing(disk.open(f"{path}.new", create=True)) as file:
-        file.truncate(0)
-        file.pwrite([content], 0)
-        file.sync()
+    """Write NAME.new durably, but for its name.  One that finds no room is removed."""
+    try:
+        with closing(disk.open(f"{path}.new", create=True)) as file:
+            file.truncate(0)
+            file.pwrite([content], 0)
+            file.sync()
+    except DiskFull:
+        with suppress(DiskError):
+            disk.unlink(f"{path}.new")
+        raise
 
 
 def write_both(disk: IDisk, path: str, content: bytes, has_draft: bool = False) -> None:

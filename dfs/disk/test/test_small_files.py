@@ -1,0 +1,18 @@
+"""Small files that are kept twice."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.disk import small_files
+from dfs.simulation.world.host import World
+
+
+class MendTests(SynchronousTestCase):
+    def test_full_disk(self):
+        """The sound copy stays, and no draft is left."""
+        disk = World(1).host("nas").disk
+        disk.make_folders("/data")
+        small_files.write_both(disk, "/data/file", b"content")
+        disk.unlink("/data/file.copy")
+        disk.fill(0)
+        small_files.mend(disk, "/data/file", b"content")
+        self.assertEqual((disk.list_folder("/data"), small_files.read_file(disk, "/data/file")), (["file"], b"content"))
