@@ -5,10 +5,16 @@ The server obeys its marks itself, whatever the leader believes.
 
 from __future__ import annotations
 
+from collections import deque
+from contextlib import suppress
 from typing import Protocol
 
+from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.marks import Marks, MarksOf
+
+MAX_ABANDONED = 1024
+"""Further ones stay until the next start."""
 
 
 class Writer(Protocol):
@@ -22,6 +28,7 @@ class Room:
 
     :ivar tables: the length of the cluster's metadata tables, as the leader last told it.
     :ivar writers: those that began.  The file system does not know what they will still take.
+    :ivar abandoned: temporary files that could not be removed, as while the disk was read-only or not mounted.
     :ivar space: as it was last measured; None before.
     :ivar has_refused: a write did not fit.  Whoever tells the leader resets it.
     """
@@ -30,6 +37,7 @@ class Room:
         self._disk, self._folder, self._marks_of = disk, folder, marks_of
         self.tables = 0
         self.writers: set[Writer] = set()
+        self.abandoned = deque[str](maxlen=MAX_ABANDONED)
         self.space: Space | None = None
         self.has_refused = False
 
@@ -40,7 +48,20 @@ class Room:
     def measure(self) -> Space:
         """Measure the disk's space.  Blocks.  Raises DiskError."""
         self.space = space = self._disk.space(self._folder)
+        if self.abandoned:
+            self._remove_abandoned()
         return space
+
+    def _remove_abandoned(self) -> None:
+        with suppress(IndexError):  # none is left; other threads take them too
+            while path := self.abandoned.popleft():
+                try:
+                    self._disk.unlink(path)
+                except NotFound:
+                    continue
+                except DiskError:
+                    self.abandoned.append(path)
+                    return
 
     def left(self, is_upload: bool) -> int:
         """The bytes above the mark for uploads, or else for healing, that no writer counts on.  Blocks.  Raises

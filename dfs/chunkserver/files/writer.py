@@ -163,7 +163,7 @@ class ChunkWriter:
 
     def abort(self) -> None:
         """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
-        temporary file cannot be removed: the next start removes it."""
+        temporary file cannot be removed: the room tries again."""
         self._room.writers.discard(self)
         if self._file is None:
             return
@@ -171,8 +171,10 @@ class ChunkWriter:
         self._file = None
         try:
             self._disk.unlink(self._temporary)
-        except NotFound:
-            return  # it was renamed, and the sync of its folder failed
+        except DiskError as error:
+            self._room.abandoned.append(self._temporary)
+            if not isinstance(error, NotFound):  # else the disk is not mounted, or the file was renamed
+                raise
 
     @property
     def missing(self) -> int:

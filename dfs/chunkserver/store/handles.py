@@ -108,7 +108,7 @@ class WriteHandle:
         try:
             await self._disk.run(self._writer.abort)
         except DiskFailed as error:
-            _log.warn("a temporary file stays until the next start: {error}", error=error)
+            _log.warn("a temporary file stays for now: {error}", error=error)
 
 
 class SmallWriteHandle:

@@ -88,7 +88,7 @@ def fake_runtime(reactor: Any = None, threads: IThreads | None = None) -> Runtim
 class FaultyDisk:
     """Passes everything on to a disk; the n-th call of an operation, or of any, raises.
 
-    ``calls`` records each operation with the file's name; ``fail(operation, error)`` makes the next one raise.
+    ``calls`` records each operation with the file's name; ``fail(operation, error)`` makes them raise.
     """
 
     def __init__(self, disk: IDisk) -> None:

@@ -12,7 +12,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.test.fakes import REF, blocks_of, content_of, keeping, put, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk import real
-from dfs.disk.errors import DiskError, DiskFull, SyncFailed
+from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import Space
 from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
@@ -78,6 +78,18 @@ class WriteTests(StoreCase):
         self.failureResultOf(writing.append([block]), ReplicaCorrupt)
         self.successResultOf(Deferred.fromCoroutine(writing.abort()))
         self.assertEqual(self.left(), [])
+
+    def test_temporary_file_outlasts_an_outage(self) -> None:
+        """It goes when the disk is next measured after it has come back."""
+        for error in NotFound("/", "not mounted", errno.ENOENT), DiskError("/", "it fails", errno.EIO):
+            writing = self.store.begin(REF, len(CONTENT), None)
+            self.successResultOf(writing.append(blocks_of(CONTENT)[:1]))
+            self.disk.fail("unlink", error)
+            self.successResultOf(Deferred.fromCoroutine(writing.abort()))
+            self.assertEqual(len(self.left()), 1)
+            self.disk.faults.clear()
+            self.successResultOf(Deferred.fromCoroutine(self.store.disk.measure()))
+            self.assertEqual(self.left(), [])
 
     def test_bad_sha(self) -> None:
         """Bytes that are not what the sender hashed are never published (S07)."""
