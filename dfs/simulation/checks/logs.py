@@ -5,7 +5,8 @@ sentence.  A forgotten Deferred tells its error when it is collected, so garbage
 Nothing of the log goes into the trace: texts may hold addresses of objects.
 
 A coroutine of a killed process is collected in the middle of what it did, and Python says so on stderr where it then
-waits for something in its ``finally``: that is the killing, not a defect, and is not told.
+waits for something in its ``finally``.  It may also release a lock, and so wake one that was collected before it.  Both
+are the killing, not a defect, and are not told.
 """
 
 from __future__ import annotations
@@ -33,10 +34,12 @@ class LogCheck:
         self.failures: list[str] = []
         self.expected = expected
         self._world = world
+        self._is_collecting = False
 
     def __enter__(self) -> LogCheck:
         self._former_hook, sys.unraisablehook = sys.unraisablehook, self._unraisable
         gc.collect()
+        gc.callbacks.append(self._collecting)
         globalLogPublisher.addObserver(self)
         return self
 
@@ -44,8 +47,12 @@ class LogCheck:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         gc.collect()
+        gc.callbacks.remove(self._collecting)
         globalLogPublisher.removeObserver(self)
         sys.unraisablehook = self._former_hook
+
+    def _collecting(self, phase: str, _: object) -> None:
+        self._is_collecting = phase == "start"
 
     def _unraisable(self, unraisable: Any) -> None:
         if str(unraisable.exc_value) != "coroutine ignored GeneratorExit":
@@ -54,6 +61,8 @@ class LogCheck:
     def __call__(self, event: Any) -> None:
         failure = event.get("log_failure")
         if failure is None or (self.expected and failure.check(*self.expected)):
+            return
+        if self._is_collecting and str(failure.value) == "cannot reuse already awaited coroutine":
             return
         frames = failure.frames or failure.stack
         place = f"{frames[-1][1]}:{frames[-1][2]}" if frames else "?"
