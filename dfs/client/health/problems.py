@@ -216,7 +216,8 @@ class _Finder:
             lost = [disk for disk in layout.disks if disk.is_lost]
             files = lost_files(self._facts)
             their = "its" if files and (files.present or files.past) == 1 else "their"
-            effect = f"Too few of {their} copies or shards are left without {layout.phrase(lost)}." if lost else ""
+            others = f"Others may be on {layout.phrase(lost)}." if lost else ""  # or they were corrupt before
+            effect = others and f"Too few of {their} copies or shards are left. {others}"
             census = self._facts.census
             groups = census.groups if census and not census.age_ms else ()
             if size := sum(group.bytes for group in groups if group.left < group.scheme.data):
