@@ -225,11 +225,6 @@ class RaftNode:
             self._running.refusing.add(member)
             self._running.input(self._running.core.member_refused, member)
 
-    def committed_term(self, index: int) -> int:
-        """The term of a committed entry; 0 if the log has no such entry."""
-        core = self._core
-        return core.term_at(index) or 0 if core is not None and index <= core.commit_index else 0
-
     def member_ends_at(self, member: str, index: int) -> None:
         """``member`` says that its log ends there.  If its folder was put back, a leader sends the rest again."""
         if self._running is not None and self._running.serving:

@@ -158,8 +158,9 @@ class Sides:
         reports = [report] if report else []
         machine.add_rivals(report.rivals if report else ())
         is_due = not leader and now - self._asked_at >= ASK_INTERVAL
-        if machine.rivals:  # a machine that was put back may not know this one, and recover on its own much later
-            is_due |= now - max(machine.rivals.values()) < RIVALS_FRESH or now - self._asked_at >= RIVALS_FRESH
+        is_due |= any(now - at < RIVALS_FRESH for at in machine.rivals.values())
+        if machine.rivals or not all(map(machine.is_local, machine.notes.members)):
+            is_due |= now - self._asked_at >= RIVALS_FRESH  # a machine that was put back may not know this one
         if is_due or not is_ours or (report and not self._is_as_known(report, leader)):
             self._asked_at = now
             reports += await self._ask_all(status)

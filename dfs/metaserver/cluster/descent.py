@@ -25,16 +25,12 @@ MARK = b"\xff"
 
 @record
 class Announcement:
-    """:ivar last_index: of its log.  The ``lineage`` ends with what it has applied.
-    :ivar commit_term: of the entry at ``commit``.  It shows a parting among the no-ops that come before a run.
-    """
+    """:ivar last_index: of its log.  The ``lineage`` ends with what it has applied."""
 
     lineage: Lineage
     term: U64
     leads: bool
     last_index: U64
-    commit: U64
-    commit_term: U64
 
 
 _CODEC = Codec(Announcement, 1)
@@ -50,7 +46,7 @@ class Descent:
     def __init__(self, raft: RaftNode, lineage: Callable[[], Lineage], last_run: Callable[[], Run | None]) -> None:
         self._raft, self._lineage, self._last_run = raft, lineage, last_run
         self._told: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
-        self._heard: WeakKeyDictionary[IConnection, Announcement] = WeakKeyDictionary()
+        self._heard: WeakKeyDictionary[IConnection, Lineage] = WeakKeyDictionary()
         self.parted: dict[str, Lineage] = {}
         self.has_begun_run = False
 
@@ -59,8 +55,7 @@ class Descent:
         standing = self._raft.term_and_lead, self._last_run()
         if self._told.get(connection) != standing and connection.peer.level >= LINEAGE_LEVEL:
             status = self._raft.status()
-            commit = status.commit_index, self._raft.committed_term(status.commit_index)
-            told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index, *commit)
+            told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
             if not connection.send(MARK + _CODEC.encode(told)):
                 return False
             self._told[connection] = standing
@@ -71,20 +66,16 @@ class Descent:
         name, is_announcement = connection.peer.name, payload.startswith(MARK)
         if is_announcement:
             self._hear(connection, payload)
-        told = self._heard.get(connection)
-        if told is None:
+        theirs = self._heard.get(connection)
+        if theirs is None:
             return bool(connection.peer.level < LINEAGE_LEVEL)
-        if told.lineage.has_runs and told.lineage.runs[-1] != self._last_run() and self._has_parted(told):
+        if theirs.has_runs and theirs.runs[-1] != self._last_run() and have_parted(self._lineage(), theirs):
             if name in self.parted or len(self.parted) < MAX_META_MEMBERS:
-                self.parted[name] = told.lineage
+                self.parted[name] = theirs
             self.announce(connection)
             return False
         self.parted.pop(name, None)
         return not is_announcement
-
-    def _has_parted(self, told: Announcement) -> bool:
-        terms = told.commit_term, self._raft.committed_term(told.commit)
-        return (all(terms) and terms[0] != terms[1]) or have_parted(self._lineage(), told.lineage)
 
     def _hear(self, connection: IConnection, payload: bytes) -> None:
         try:
@@ -93,9 +84,9 @@ class Descent:
             raise BadRequest(f"the lineage of {connection.peer.name} is malformed: {error}") from error
         status = self._raft.status()
         is_short = told.leads and told.term >= status.term and told.last_index < status.commit_index
-        if is_short and not self._has_parted(told):
+        if is_short and not have_parted(self._lineage(), told.lineage):
             self._heard.pop(connection, None)
             connection.close()  # it has forgotten entries and will soon begin a run, or else this was only late
         else:
-            self._heard[connection] = told
+            self._heard[connection] = told.lineage
             self._raft.member_ends_at(connection.peer.name, told.last_index)
