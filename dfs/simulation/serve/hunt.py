@@ -206,11 +206,14 @@ class Hunt:
             return FORKED
         if any(machine.state and machine.state.unused_twins() for machine in owner.machines):
             return TWINS
+        has_losses = ProblemKind.UNREADABLE in kinds and not owner.ledger.is_whole
         try:
             async with owner.client() as client:
                 nodes, seats = await client.operator.nodes(), await client.membership.members()
                 coding = await client.folders.coding()
             places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
+            awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
+            nodes = [node for node in nodes if node.name not in awaited]  # these may have the last copies
             for node in nodes:  # an old state may have disks that were retired since, or a retirement may be half done
                 if node.name not in places or node.state in (NodeState.DRAINING, NodeState.DRAINED):
                     await owner.retire(node.name, 0.0)
@@ -218,12 +221,12 @@ class Hunt:
         except DFSError as error:
             return error.message
         allowed = frozenset() if owner.ledger.is_whole else REPORTS
-        if ProblemKind.UNREADABLE in kinds and not owner.ledger.is_whole:
+        if has_losses:
             allowed |= LOSSES
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
-        if problems := [each.summary for each in health.problems if each.kind not in allowed]:
-            return " ".join(problems)
+        if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
+            return " ".join(each.summary for each in problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and ProblemKind.UNREADABLE not in kinds:
