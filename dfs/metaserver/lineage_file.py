@@ -112,5 +112,5 @@ def _after(lineage: Lineage, entry: Entry) -> Lineage:
     if not lineage.has_runs:
         return without_runs(epoch_of(entry.term), entry.index)
     if command is not None and is_change(command):
-        return Lineage(lineage.runs, entry.index, lineage.changes + 1, time_ms)
-    return evolve(lineage, index=entry.index)
+        return Lineage(lineage.runs, entry.index, lineage.changes + 1, time_ms, entry.term)
+    return evolve(lineage, index=entry.index, term=entry.term)

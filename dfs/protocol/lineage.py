@@ -21,7 +21,7 @@ LINEAGE_LEVEL = 7
 MAX_RUNS = 512
 """The tables keep so many.  A state that is older than all of them counts as forked."""
 
-WITNESS_RUNS, POSITION_RUNS = 80, 8
+WITNESS_RUNS, POSITION_RUNS = 64, 8
 """How many a member's file keeps, and how many a position."""
 
 
@@ -40,6 +40,7 @@ class Run:
     :ivar changes: how many came before it.
     :ivar time_ms: the cluster time of its beginning.  ``wall_ms`` is the wall time, which is only shown.
     :ivar first_id: every file with a lower id was committed or had ended before it.
+    :ivar term: of the entry before it, which its leader has written.
     """
 
     id: U64
@@ -48,6 +49,7 @@ class Run:
     time_ms: U64 = 0
     wall_ms: U64 = 0
     first_id: U64 = 1
+    term: U64 = 0
 
 
 @record
@@ -55,12 +57,14 @@ class Lineage:
     """The latest runs of a state, the oldest first, and how far the last one has come.
 
     :ivar changed_ms: the cluster time of its last change.
+    :ivar term: of the entry at ``index``.
     """
 
     runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
     index: U64 = 0
     changes: U64 = 0
     changed_ms: U64 = 0
+    term: U64 = 0
 
     @property
     def has_runs(self) -> bool:
@@ -145,8 +149,10 @@ def is_prefix(earlier: Lineage, later: Lineage) -> bool:
     """Whether the log of ``later`` goes on from that of ``earlier``, also in the entries that are no changes."""
     if not earlier.runs or earlier.runs[-1] not in later.runs:
         return False
-    if following := later.runs[later.runs.index(earlier.runs[-1]) + 1 :]:  # a no-op comes before each run
-        return earlier.index < following[0].index and earlier.changes <= following[0].changes
+    if following := later.runs[later.runs.index(earlier.runs[-1]) + 1 :]:
+        run = following[0]  # the no-op before it may have the index of another entry of ``earlier``
+        is_before = earlier.index + 1 < run.index or (earlier.index + 1, earlier.term) == (run.index, run.term)
+        return is_before and earlier.changes <= run.changes
     return earlier.index <= later.index
 
 

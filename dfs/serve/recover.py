@@ -113,7 +113,8 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell:
     for each in whole:
         if len(there := _there(machine, each, current, others)) >= each.end.configuration.quorum:
             count = f"{len(there)} of {len(each.end.configuration.voters)}"
-            raise CommandFailed(f"the cluster needs no recovery: {count} members are there", NOT_NEEDED, 2)
+            hint = f"{NOT_NEEDED}, or if they never elect a leader, add `--from {shlex.quote(each.disk.path)}`"
+            raise CommandFailed(f"the cluster needs no recovery: {count} members are there", hint, 2)
     for view in others:
         if view.applied > (whole[0].end.index if whole else 0):
             raise _knows_more(view)

@@ -83,7 +83,10 @@ CURES = {
         "Keep its applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",
     ),
-    ProblemKind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
+    ProblemKind.METADATA_SET_ASIDE: Advice(
+        "If you miss no file, delete that folder.",
+        "Until then, keep it. A leader that was cut off during a change leaves such a folder too, which is harmless.",
+    ),
 }
 START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
 DAMAGED_TABLES = (

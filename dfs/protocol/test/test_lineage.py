@@ -4,9 +4,20 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, Order, Run, compare, have_parted, parting, without_runs
+from dfs.protocol.lineage import (
+    LINEAGE_CODEC,
+    MAX_RUNS,
+    Lineage,
+    Order,
+    Run,
+    compare,
+    have_parted,
+    parting,
+    without_runs,
+)
 from dfs.protocol.messages import Fork
 from dfs.protocol.messages.forks import MAX_FORKS, with_witness
+from dfs.raft.storage.mirrored_record import MAX_PAYLOAD
 
 FOUNDED = Lineage((Run(0), Run(1, 5, 4)), 5, 4)
 
@@ -80,8 +91,12 @@ class OrderTests(SynchronousTestCase):
 
     def test_bytes(self):
         """Members, chunk servers, backups and mirrors keep them."""
-        lineage = Lineage((Run(1, 2, 3, 4, 5, 6),), 7, 8, 9)
-        self.assertEqual(LINEAGE_CODEC.encode(lineage).hex(), "010001" + "".join(f"{n:016x}" for n in range(1, 10)))
+        lineage = Lineage((Run(*range(1, 8)),), 8, 9, 10, 11)
+        self.assertEqual(LINEAGE_CODEC.encode(lineage).hex(), "010001" + "".join(f"{n:016x}" for n in range(1, 12)))
+
+    def test_witness_fits_its_file(self):
+        longest = Lineage((Run(1),) * MAX_RUNS).tail()
+        self.assertLessEqual(len(LINEAGE_CODEC.encode(longest)), MAX_PAYLOAD)
 
 
 class ForkTests(SynchronousTestCase):

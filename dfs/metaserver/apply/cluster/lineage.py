@@ -30,11 +30,11 @@ def lineage_of(head: Head, runs: tuple[Run, ...]) -> Lineage:
         runs = runs[:-1]
     if not head.changes:
         return without_runs(epoch_of(head.term), head.index)
-    return Lineage(runs, head.index, head.changes, head.changed_ms)
+    return Lineage(runs, head.index, head.changes, head.changed_ms, head.term)
 
 
 def with_run(lineage: Lineage, command: BeginRun, index: int) -> Lineage:
-    run = Run(command.id, index, lineage.changes, command.time_ms, command.wall_ms, command.first_id)
+    run = Run(command.id, index, lineage.changes, command.time_ms, command.wall_ms, command.first_id, lineage.term)
     return evolve(lineage, runs=(*lineage.runs, run)[-MAX_RUNS:], index=index)
 
 

@@ -9,6 +9,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.sides import RIVALS_FRESH
 from dfs.simulation.cluster.disk_view import clone, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
@@ -146,6 +147,19 @@ class PutBackTests(ForkCase):
         self.wait()
         self.assertEqual((self.names()[0], self.forks(), self.kept(founder)), (name, [], []))
 
+    def test_founder_was_replaced(self):
+        """It knows none of the others, and they have no member on it any more (S85)."""
+        founder = self.machine(1)
+        image = self.owner.take_image()
+        other, _, _ = (self.machine(1) for _ in range(3))
+        name = self.renamed(other)
+        self.owner.put_back(image, founder, [ONE], with_memory=True)
+        self.wait(RIVALS_FRESH)
+        founder.start()
+        self.wait(RIVALS_FRESH + DEAD_AFTER)
+        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.assertEqual((self.names()[0], self.forks()), (name, []))
+
     def test_change_before_a_power_cut(self):
         """A member has it, but has not recorded that it is committed.  It is replaced, and its folder kept (S85)."""
         nas = self.machine(4)
@@ -163,14 +177,19 @@ class PutBackTests(ForkCase):
         (problem,) = self.do(self.owner.problems(ProblemKind.METADATA_SET_ASIDE))
         self.assertIn("may have changes that the cluster lacks", problem.sentence)
 
-    def test_one_entry_that_is_no_change(self):
+    def record_time(self):
+        """One entry that is no change."""
+        nodes = [node for machine in self.owner.machines for node in machine.launcher.nodes()]
+        (leading,) = filter(None, (getattr(node.program, "_leadership", None) for node in nodes))
+        self.do(leading.leader.services.database.propose(AdvanceTime(), Changed))
+        self.wait(SETTLED)
+
+    def test_one_entry_more(self):
         """The others have their no-op in its place.  Only the terms show that, and the member is replaced (S85)."""
         nas = self.machine(3)
         self.wait()
         image = self.owner.take_image()
-        (leading,) = filter(None, (getattr(node.program, "_leadership", None) for node in nas.launcher.nodes()))
-        self.do(leading.leader.services.database.propose(AdvanceTime(), Changed))
-        self.wait(SETTLED)
+        self.record_time()
         self.owner.put_back(image, nas, (ONE, TWO), with_memory=True)
         del nas.system.mounts[THREE]
         nas.start()
@@ -180,12 +199,12 @@ class PutBackTests(ForkCase):
         members = self.ask(lambda client: client.membership.members()).members
         self.assertEqual(([each.caught_up for each in members], self.logs.failures), ([True] * 3, []))
 
-    def test_parted_members_are_no_majority(self):
-        """Two of three answer, but one has gone on from an older state.  The recovery is that of the newer (S85)."""
+    def parted_pair(self, go_on):
+        """Of three machines two were put back and have run, and one of these is lost.  Returns the other two."""
         old, lost, new = (self.machine(1) for _ in range(3))
-        self.wait()
+        self.wait(6 * DEAD_AFTER)
         image = self.owner.take_image()
-        name = self.renamed(new)
+        go_on()
         new.cut_power()
         for each in old, lost:
             self.owner.put_back(image, each, [ONE], with_memory=True)
@@ -197,10 +216,21 @@ class PutBackTests(ForkCase):
         new.start()
         self.wait()
         self.assertIn("disks were put back to an older state", new.told[-1])
+        return old, new
+
+    def test_parted_members_are_no_majority(self):
+        """Two of three answer, and still the cluster needs a recovery (S85)."""
+        old, _ = self.parted_pair(self.record_time)
+        self.recover(old)
+        self.assertEqual((len(self.names()), self.forks()), (3, []))
+
+    def test_newer_of_parted_members_recovers(self):
+        """The other's machine says so (S85)."""
+        old, new = self.parted_pair(lambda: self.renamed(self.owner.machines[0]))
         self.recover(old)
         self.assertIn("knows more", old.refusals[-1])
         self.recover(new)
-        self.assertEqual((self.names()[0], self.forks()), (name, []))
+        self.assertEqual((self.names()[0], self.forks()), (f"files/00{RENAMED}", []))
 
     def test_file_follows_the_tables(self):
         """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""
