@@ -1,7 +1,7 @@
 """Run jobs beside one another, each in a fork of this process, and say what each found as soon as it ends.
 
 There are two lanes, since a test on real processes mostly waits where all else computes.  In each lane jobs begin in
-the order in which they are given.
+the order in which they are given.  When nothing is left to compute, the tests that wait take that lane's places too.
 """
 
 from __future__ import annotations
@@ -62,6 +62,8 @@ def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
     running: dict[int, tuple[Job, IO[bytes], float]] = {}
     free = dict(LANES)
     while running or any(waiting.values()):
+        if not waiting["computing"]:
+            free = {"computing": 0, "waiting": sum(free.values())}
         for lane, queue in waiting.items():
             while queue and free[lane]:
                 job = queue.pop(0)
