@@ -57,15 +57,18 @@ def read_either(disk: IDisk, path: str, is_sound: IsSound) -> bytes:
 
 
 def write_draft(disk: IDisk, path: str, content: bytes) -> None:
-    """Write NAME.new durably, but for its name.  One that finds no room is removed."""
+    """Write NAME.new durably, but for its name.  If there is no room, no new draft is left.  An earlier one may be
+    the sign that a folder is half made."""
+    is_new = not disk.exists(f"{path}.new")
     try:
         with closing(disk.open(f"{path}.new", create=True)) as file:
             file.truncate(0)
             file.pwrite([content], 0)
             file.sync()
     except DiskFull:
-        with suppress(DiskError):
-            disk.unlink(f"{path}.new")
+        if is_new:
+            with suppress(DiskError):
+                disk.unlink(f"{path}.new")
         raise
 
 

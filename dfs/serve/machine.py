@@ -415,14 +415,11 @@ class Machine:
         self.note(epoch=epoch, members=members, is_founding=False)
         self.add_rivals(former.values())
 
-    def add_rivals(self, addresses: Iterable[str], age: float = 0.0) -> None:
-        """Those of this machine are left out, because its disks show their sides.
-
-        :param age: they count as named so many seconds ago.
-        """
+    def add_rivals(self, addresses: Iterable[str]) -> None:
+        """Those of this machine are left out, because its disks show their sides."""
         for address in (each for each in addresses if each not in self.notes.members.values()):
             if parse_address(address).host != self.host and len(self.rivals) < MAX_META_MEMBERS:
-                self.rivals[address] = self._runtime.reactor.seconds() - age
+                self.rivals[address] = self._runtime.reactor.seconds()
 
     async def remember(self, epoch: int, lineage: Lineage) -> None:
         """So that a start does not serve an older state from these disks."""

@@ -35,7 +35,7 @@ from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.metadata_disk import MetadataDisks, host_of_member
 from dfs.serve.servers import Servers
-from dfs.serve.sides import RIVALS_FRESH, Sides
+from dfs.serve.sides import Sides
 
 PATIENCE, LAST_LOOK = 3.0, 0.5
 BALANCE = 50
@@ -201,8 +201,6 @@ class Steward:
             members[name] = str(Address(host, parse_address(address).port))
         members = machine.with_local_addresses(members)
         machine.note(members=members, is_founding=machine.notes.is_founding and status["leader"] is None)
-        # The machine of a member that was replaced may come back with a state in which this one has not joined yet.
-        machine.add_rivals((address for name, address in former.items() if name not in members), age=RIVALS_FRESH)
 
     # ---- with a leader
 

@@ -3,10 +3,11 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk import small_files
+from dfs.disk.errors import DiskFull
 from dfs.simulation.world.host import World
 
 
-class MendTests(SynchronousTestCase):
+class DraftTests(SynchronousTestCase):
     def test_full_disk(self):
         """The sound copy stays, and no draft is left."""
         disk = World(1).host("nas").disk
@@ -16,3 +17,11 @@ class MendTests(SynchronousTestCase):
         disk.fill(0)
         small_files.mend(disk, "/data/file", b"content")
         self.assertEqual((disk.list_folder("/data"), small_files.read_file(disk, "/data/file")), (["file"], b"content"))
+
+    def test_earlier_draft_stays(self):
+        disk = World(1).host("nas").disk
+        disk.make_folders("/data")
+        small_files.write_draft(disk, "/data/file", b"")
+        disk.fill(0)
+        self.assertRaises(DiskFull, small_files.write_draft, disk, "/data/file", b"content")
+        self.assertEqual(disk.list_folder("/data"), ["file.new"])
