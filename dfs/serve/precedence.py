@@ -44,13 +44,18 @@ def is_ahead(one: MemberLineage | None, other: MemberLineage | None) -> bool:
     return contains(one.logged, other.logged) and not contains(other.logged, one.committed)
 
 
+def is_stale(theirs: Side, ours: Side) -> bool:
+    """Whether their side is only an older state of ours, and no recovery that the owner has run since."""
+    return theirs.epoch <= ours.epoch and ours.epoch not in theirs.overruled and is_ahead(ours.lineage, theirs.lineage)
+
+
 def yields(ours: Side, theirs: Side, remembered: int | None) -> bool:
     """Whether a machine leaves our side for theirs.  Between two forks the one that serves goes on serving.
 
     :param remembered: the epoch that this machine has served last.
     """
     if theirs.led_ms is not None and not ours.is_able:
-        return True
+        return not is_stale(theirs, ours)
     if ours.led_ms is not None and not theirs.is_able:
         return False
     if (ours.epoch in theirs.overruled) != (theirs.epoch in ours.overruled):

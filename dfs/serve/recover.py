@@ -32,9 +32,10 @@ from dfs.runtime.timeout import deadline
 from dfs.serve import new_member, restore, survivors, witnesses
 from dfs.serve.disk import HANGS_AFTER, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.precedence import held_back, is_behind, lacks
+from dfs.serve.precedence import held_back, is_behind, is_stale, lacks
 from dfs.serve.restore import Base, Bases
 from dfs.serve.servers import Servers
+from dfs.serve.sides import local_side, side_of
 from dfs.serve.survivors import POLL, Survivor
 
 NOT_NEEDED = "nothing was changed; leave out --recover"
@@ -52,7 +53,10 @@ async def go_on(
         return outcome
     if base:
         return await _choose(machine, servers, runtime, tell, base)
-    views = await _views(machine, runtime)
+    views, ours = await _views(machine, runtime), local_side(machine, machine.notes.epoch)
+    reports = await _reports(machine, runtime, [view for view in views if not machine.is_local(view.node)])
+    stale = {each.node for each in reports if each.led_ms is not None and is_stale(side_of(each), ours)}
+    views = [view for view in views if view.node not in stale]
     if any(view.role == "leader" and epoch_of(view.term) != machine.notes.epoch for view in views):
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
     views = [view for view in views if epoch_of(view.term) == machine.notes.epoch]
@@ -60,7 +64,8 @@ async def go_on(
         raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
     await _refuse_to_leave_out(machine, runtime)
     async with survivors.members_stopped(servers, runtime):
-        outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime, tell)
+        others = [view for view in views if not machine.is_local(view.node)]
+        outcome = await _go_on(machine, others, reports, runtime, tell)
     return outcome or await _finish(machine, servers, runtime, tell)
 
 
@@ -73,6 +78,15 @@ async def _views(machine: Machine, runtime: Runtime) -> list[Status]:
     with suppress(DFSError):
         return await ask_all(runtime, list(machine.addresses), via=machine.login)
     return []
+
+
+async def _reports(machine: Machine, runtime: Runtime, views: list[Status]) -> list[LineageReport]:
+    """Of those that can tell; 0.4.0 cannot."""
+    addresses, found = {each.name: each.address for view in views for each in view.members}, []
+    for address in filter(None, (addresses.get(view.node) for view in views)):
+        with suppress(DFSError):
+            found.append(await ask(runtime, address, GetLineage(False), LineageReport, machine.login))
+    return found
 
 
 def _serving_leader(views: list[Status]) -> str | None:
@@ -96,10 +110,12 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
 # ---- the newest base
 
 
-async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell: Callable[[str], None]) -> str:
+async def _go_on(
+    machine: Machine, others: list[Status], reports: list[LineageReport], runtime: Runtime, tell: Callable[[str], None]
+) -> str:
     """Returns "" if it has made a member, which is still to be finished."""
     found, errors = await survivors.find(machine, runtime)
-    others = await _without_parted(machine, runtime, found, others)
+    others = _without_parted(_current(machine, found), others, reports)
     found, others = _without_stale_tables(machine, found, others)
     current, served = _current(machine, found), machine.memory.position
     whole = [each for each in current if each.has_tables]
@@ -128,20 +144,14 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell:
     return await new_member.make(machine, runtime, tell, bases, None if whole else _with_log(machine, current, others))
 
 
-async def _without_parted(
-    machine: Machine, runtime: Runtime, found: list[Survivor], others: list[Status]
-) -> list[Status]:
+def _without_parted(current: list[Survivor], others: list[Status], reports: list[LineageReport]) -> list[Status]:
     """The members elsewhere that ours could go on with.  Raises CommandFailed if one of the rest is ahead of ours."""
-    if (own := next((each.lineage for each in _current(machine, found) if each.has_tables), None)) is None:
+    if (own := next((each.lineage for each in current if each.has_tables), None)) is None:
         return others
-    addresses, parted = {each.name: each.address for view in others for each in view.members}, set()
-    for view in (view for view in others if addresses.get(view.node)):
-        with suppress(DFSError):  # 0.4.0 cannot tell
-            theirs = (await ask(runtime, addresses[view.node], GetLineage(False), LineageReport, machine.login)).lineage
-            if have_parted(own.committed, theirs):
-                parted.add(view.node)
-                if compare(own.logged, theirs) is Order.AHEAD:
-                    raise _knows_more(view)
+    parted = {each.node: each.lineage for each in reports if have_parted(own.committed, each.lineage)}
+    for view in others:
+        if view.node in parted and compare(own.logged, parted[view.node]) is Order.AHEAD:
+            raise _knows_more(view)
     return [view for view in others if view.node not in parted]
 
 

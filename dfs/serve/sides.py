@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import combinations
+from operator import itemgetter
 from typing import Any
 
 from attrs import evolve
@@ -48,6 +49,7 @@ class Sides:
         self._led_at = self._asked_at = self._now()
         self._behind: set[str] = set()  # members that were started although they are
         self._found_at: dict[str, float] = {}  # members of other sides
+        self._listed_at: dict[str, float] = {}  # addresses of members on other machines
 
     def _now(self) -> float:
         return float(self._runtime.reactor.seconds())
@@ -60,15 +62,12 @@ class Sides:
         if not self._read_other_sides():
             return False
         if not machine.is_led:
-            self._follow_best(self._local_side(machine.notes.epoch), self._other_local_sides())
+            self._follow_best(local_side(machine, machine.notes.epoch), self._other_local_sides())
         return self._clear_members()
-
-    def _members(self) -> list[tuple[Disk, DiskRecord]]:
-        return [(disk, record) for disk, record in self._machine.in_use() if record.member and disk.saved]
 
     def _read_other_sides(self) -> bool:
         """With several sides, the file alone is not exact enough.  Only the log of a stopped member can be read."""
-        members, machine = self._members(), self._machine
+        members, machine = _members(self._machine), self._machine
         if all(machine.is_of_our_side(record) for _, record in members):
             return True
         stopped = [(disk, record) for disk, record in members if self._servers.has_ended(record.member)]
@@ -76,28 +75,13 @@ class Sides:
         unread = [disk for disk, record in stopped if record.member not in machine.cleared and not disk.read_log()]
         return not unread
 
-    def _local_side(self, epoch: int) -> Side:
-        machine = self._machine
-        is_ours = epoch == machine.notes.epoch
-        own = [
-            (disk, record) for disk, record in self._members()
-            if (machine.is_of_our_side(record) if is_ours else record.member_epoch == epoch)
-        ]  # fmt: skip
-        notes = machine.notes if is_ours else max((record.notes for _, record in own), key=lambda each: each.revision)
-        lineages = [disk.member_lineage for disk, _ in own if disk.member_lineage is not None]
-        if machine.memory.epoch == epoch:
-            lineages.append(MemberLineage(machine.memory.position, machine.memory.position))
-        there = {record.member for disk, record in own if disk.is_present and record.recovery is None}
-        is_able = 2 * len(there.intersection(notes.members)) > len(notes.members)
-        best = max(lineages, key=lambda each: (each.committed.changes, each.logged.changes), default=None)
-        return Side(epoch, notes.members, best, is_able)
-
     def _other_local_sides(self) -> list[Side]:
-        others = [(disk, record) for disk, record in self._members() if not self._machine.is_of_our_side(record)]
+        machine = self._machine
+        others = [(disk, record) for disk, record in _members(machine) if not machine.is_of_our_side(record)]
         if not all(disk.is_log_read for disk, _ in others):
             return []
         epochs = {record.member_epoch for _, record in others if record.notes.epoch == record.member_epoch}
-        return [self._local_side(epoch) for epoch in sorted(epochs)]
+        return [local_side(machine, epoch) for epoch in sorted(epochs)]
 
     def _follow_best(self, ours: Side, others: Iterable[Side]) -> Side:
         machine, best = self._machine, ours
@@ -110,7 +94,8 @@ class Sides:
 
     def _clear_members(self) -> bool:
         """Let the members start, but for those that were put back to an older state and could make it the present."""
-        machine, members = self._machine, [each for each in self._members() if self._machine.is_of_our_side(each[1])]
+        machine = self._machine
+        members = [each for each in _members(machine) if machine.is_of_our_side(each[1])]
         machine.cleared &= {record.member for _, record in members}
         self._behind &= set() if machine.is_led else machine.cleared
         waiting = [(disk, record.member) for disk, record in members if record.member not in machine.cleared]
@@ -136,7 +121,8 @@ class Sides:
         first.  If it is ahead, the other disks of its side get a moment to be mounted."""
         if self._machine.is_of_our_side(record):
             return True
-        self._found_at = {each.member: self._found_at.get(each.member, self._now()) for _, each in self._members()}
+        names = [each.member for _, each in _members(self._machine)]
+        self._found_at = {name: self._found_at.get(name, self._now()) for name in names}
         if not disk.is_log_read and disk.is_present and not disk.problem:
             return False
         served = MemberLineage(self.served.lineage, self.served.lineage) if self.served else None
@@ -159,11 +145,12 @@ class Sides:
         machine.add_rivals(report.rivals if report else ())
         is_due = not leader and now - self._asked_at >= ASK_INTERVAL
         is_due |= any(now - at < RIVALS_FRESH for at in machine.rivals.values())
-        if machine.rivals or not all(map(machine.is_local, machine.notes.members)):
-            is_due |= now - self._asked_at >= RIVALS_FRESH  # a machine that was put back may not know this one
+        elsewhere = self._recent_members() if report else []
+        if machine.rivals or elsewhere:  # a machine that was put back may not know this one
+            is_due |= now - self._asked_at >= RIVALS_FRESH
         if is_due or not is_ours or (report and not self._is_as_known(report, leader)):
             self._asked_at = now
-            reports += await self._ask_all(status)
+            reports += await self._ask_all(status, elsewhere)
         if followed != machine.recoveries_followed:
             return False
         self.served = self._choose(reports, is_too_old=bool(is_ours and leader and report is None))
@@ -175,13 +162,22 @@ class Sides:
             machine.rivals = {address: at for address, at in recent if address not in machine.own_side}
         return is_ours and (report is None or (self.served is not None and leader == report.node == self.served.node))
 
+    def _recent_members(self) -> list[str]:
+        """The addresses of the members on other machines, also of those that were replaced lately."""
+        machine, now = self._machine, self._now()
+        members = machine.notes.members.items()
+        self._listed_at |= {address: now for name, address in members if not machine.is_local(name)}
+        recent = sorted((each for each in self._listed_at.items() if now - each[1] < RIVALS_LAST), key=itemgetter(1))
+        self._listed_at = dict(recent[-2 * MAX_META_MEMBERS :])
+        return list(self._listed_at)
+
     def _is_as_known(self, report: LineageReport, leader: str) -> bool:
         """Otherwise it may be a member that was put back, and leads a side of its own under the same epoch."""
         machine = self._machine
         is_alike = report.node == leader and {each.name for each in report.members} == machine.notes.members.keys()
         return is_alike and not report.parted and not lacks(report.lineage, machine.memory.position)
 
-    async def _ask_all(self, status: dict[str, Any]) -> list[LineageReport]:
+    async def _ask_all(self, status: dict[str, Any], further: Iterable[str]) -> list[LineageReport]:
         """Each member that is asked learns where our members are, so that its machine comes to the same result."""
         machine, login = self._machine, self._machine.login
         request = GetLineage(False, tuple(machine.notes.members.values())[:MAX_META_MEMBERS])
@@ -194,7 +190,7 @@ class Sides:
                 too_old.extend([address] if isinstance(error, UnknownRequest) else [])
                 return None
 
-        addresses = dict.fromkeys((*machine.addresses, *machine.rivals))
+        addresses = dict.fromkeys((*machine.addresses, *machine.rivals, *further))
         reports = [each for each in await gather(self._runtime.reactor, map(one, addresses)) if each is not None]
         members = [each.lineage for each in reports if each.node in machine.notes.members]
         self.have_parted = any(have_parted(*pair) for pair in combinations(members, 2))
@@ -209,7 +205,7 @@ class Sides:
         :param is_too_old: our side has a leader that cannot tell its lineage.
         """
         machine = self._machine
-        epoch, leaders = machine.notes.epoch, [(each, _side(each)) for each in _leaders(reports)]
+        epoch, leaders = machine.notes.epoch, [(each, side_of(each)) for each in _leaders(reports)]
         for each in reports:
             is_foreign = each.term and epoch_of(each.term) != epoch
             machine.add_rivals([*each.rivals, *(member.address for member in each.members if is_foreign)])
@@ -223,7 +219,7 @@ class Sides:
         leader = next((each for each, side in leaders if side is best), None)
         if leader is not None:
             parted = {*leader.parted, *(each.node for each in reports if have_parted(each.lineage, leader.lineage))}
-            own = {record.member for _, record in self._members() if machine.is_of_our_side(record)}
+            own = {record.member for _, record in _members(self._machine) if machine.is_of_our_side(record)}
             self._servers.dismissed |= (parted & own) - {leader.node}
         return leader
 
@@ -232,7 +228,7 @@ class Sides:
 
         :param strays: leaders of our epoch that lack what this machine has served.
         """
-        side = self._local_side(self._machine.notes.epoch)
+        side = local_side(self._machine, self._machine.notes.epoch)
         if is_too_old:
             return evolve(side, is_able=True, led_ms=0)
         answering = {
@@ -253,6 +249,26 @@ class Sides:
             await machine.memory.write()
 
 
+def _members(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
+    return [(disk, record) for disk, record in machine.in_use() if record.member and disk.saved]
+
+
+def local_side(machine: Machine, epoch: int) -> Side:
+    is_ours = epoch == machine.notes.epoch
+    own = [
+        (disk, record) for disk, record in _members(machine)
+        if (machine.is_of_our_side(record) if is_ours else record.member_epoch == epoch)
+    ]  # fmt: skip
+    notes = machine.notes if is_ours else max((record.notes for _, record in own), key=lambda each: each.revision)
+    lineages = [disk.member_lineage for disk, _ in own if disk.member_lineage is not None]
+    if machine.memory.epoch == epoch:
+        lineages.append(MemberLineage(machine.memory.position, machine.memory.position))
+    there = {record.member for disk, record in own if disk.is_present and record.recovery is None}
+    is_able = 2 * len(there.intersection(notes.members)) > len(notes.members)
+    best = max(lineages, key=lambda each: (each.committed.changes, each.logged.changes), default=None)
+    return Side(epoch, notes.members, best, is_able)
+
+
 def _leaders(reports: list[LineageReport]) -> Iterator[LineageReport]:
     """One for each side.  A leader that was deposed may not know it yet."""
     found: list[LineageReport] = []
@@ -263,7 +279,7 @@ def _leaders(reports: list[LineageReport]) -> Iterator[LineageReport]:
             yield report
 
 
-def _side(leader: LineageReport) -> Side:
+def side_of(leader: LineageReport) -> Side:
     members, lineage = {each.name: each.address for each in leader.members}, leader.lineage
     known = MemberLineage(lineage, lineage)
     return Side(epoch_of(leader.term), members, known, True, leader.led_ms, leader.term, leader.overruled)

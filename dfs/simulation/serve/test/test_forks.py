@@ -147,6 +147,21 @@ class PutBackTests(ForkCase):
         self.wait()
         self.assertEqual((self.names()[0], self.forks(), self.kept(founder)), (name, [], []))
 
+    def test_founder_is_alone_beside_a_minority(self):
+        """Only the founder has a leader, but nobody follows its older state, and it stops no recovery (S85)."""
+        founder = self.machine(1)
+        image = self.owner.take_image()
+        other, lost = self.machine(1), self.machine(1)
+        self.wait()
+        name = self.renamed(other)
+        lost.cut_power()
+        self.put_back(image, founder, ONE)
+        self.assertEqual((len(other.state.notes.members), self.kept(other)), (3, []))
+        self.assertIn("disks were put back to an older state", other.told[-1])
+        self.recover(other)
+        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.assertEqual((self.names()[0], self.forks()), (name, []))
+
     def test_founder_was_replaced(self):
         """It knows none of the others, and they have no member on it any more (S85)."""
         founder = self.machine(1)
