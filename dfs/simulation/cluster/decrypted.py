@@ -11,6 +11,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import encryption, identity
 from dfs.disk.encrypted import HEAD, EncryptedFile, Piece
 from dfs.disk.keys import DiskKeys
+from dfs.disk.small_files import both
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.inode import Inode
 
@@ -48,11 +49,12 @@ def view(disk: SimulatedDisk, inode: Inode, durable: bool = False) -> StoredByte
 
 
 def _folder_key(disk: SimulatedDisk) -> bytes:
-    """While the identity is damaged or gone, the key that it had."""
+    """While both copies of the identity are damaged or gone, the key that it had."""
     inode = disk.tree.find(IDENTITY)
     read, key = _keys.get(disk, (b"", b""))
-    if isinstance(inode, Inode) and inode.content != read:
-        with suppress(RefusedStart):
-            key = encryption.folder_key("", identity.decode(bytes(inode.content), ""), DISK_KEYS)
-        _keys[disk] = bytes(inode.content), key
+    if not key or (isinstance(inode, Inode) and inode.content != read):
+        for each in (each for each in map(disk.tree.find, reversed(both(IDENTITY))) if isinstance(each, Inode)):
+            with suppress(RefusedStart):
+                key = encryption.folder_key("", identity.decode(bytes(each.content), ""), DISK_KEYS)
+        _keys[disk] = bytes(inode.content) if isinstance(inode, Inode) else b"", key
     return key
