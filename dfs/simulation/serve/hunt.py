@@ -154,6 +154,9 @@ class Hunt:
             now = self.world.clock.now
             if now - begun > SETTLE:
                 raise AssertionError(f"the cluster does not come to rest: {complaint}")
+            for machine in owner.machines:  # the message says to run it again
+                if machine.state is None and machine.refusals and "the recovery failed" in machine.refusals[-1]:
+                    machine.start()
             led = led if complaint == NO_LEADER else now
             if now - led > 60.0:
                 led = now
