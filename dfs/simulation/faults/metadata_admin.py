@@ -14,6 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.chunkserver.reports.members import INTERVAL
 from dfs.client.admin.keys import Rotation
 from dfs.client.admin.members import Membership, NoSuchMember
 from dfs.client.errors import DFSError
@@ -36,6 +37,7 @@ class MetadataAdmin:
         self._client: ClusterClient | None = None
         self._busy = False
         self._made = 0
+        self._known_at: dict[str, float] = {}  # by then the chunk servers have asked for the new member
 
     def begin(self, kind: str, what: str, change: Change) -> None:
         """Carry out a change, unless another one is going on."""
@@ -58,6 +60,11 @@ class MetadataAdmin:
             self._client = self._context.cluster.client()
         return self._client
 
+    def may_remove(self, node: SimulatedNode) -> bool:
+        """Whether a member stays that the chunk servers know."""
+        others = self._context.cluster.meta.keys() - {node.name}
+        return any(self._known_at.get(name, 0.0) <= self._context.world.clock.now for name in others)
+
     async def _membership(self) -> Membership:
         return (await self.client().enter()).membership
 
@@ -77,6 +84,7 @@ class MetadataAdmin:
         self._made += 1
         node = cluster.joiner(f"meta-{cluster.settings.meta_nodes + self._made}")
         node.start()
+        self._known_at[node.name] = self._context.world.clock.now + 2 * INTERVAL
         membership = await self._membership()
         await membership.let_in(node.name, cluster.joined[node.name])
         await membership.caught_up(node.name)
@@ -147,7 +155,8 @@ def shrink(context: FaultContext, operator: MetadataAdmin) -> None:
     """Remove a metadata server, sometimes the leader."""
     if len(context.cluster.meta) > 2:
         node = context.dice.pick(list(context.cluster.meta.values()))
-        operator.begin("member removed", node.name, partial(operator.shrink, node))
+        if operator.may_remove(node):
+            operator.begin("member removed", node.name, partial(operator.shrink, node))
 
 
 def replace(context: FaultContext, operator: MetadataAdmin) -> None:
@@ -155,7 +164,8 @@ def replace(context: FaultContext, operator: MetadataAdmin) -> None:
     members = list(context.cluster.meta.values())
     if len(members) > 2 and all(node.up and node.name not in context.excused for node in members):
         node = context.dice.pick(members)
-        operator.begin("member replaced", node.name, partial(operator.replace, node))
+        if operator.may_remove(node):
+            operator.begin("member replaced", node.name, partial(operator.replace, node))
 
 
 def rotate(context: FaultContext, operator: MetadataAdmin) -> None:
