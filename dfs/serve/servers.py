@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -151,7 +151,7 @@ class Servers:
         self._running: dict[str, Running] = {}
         self._other_starts = 0
         self._shortage = "", 0.0  # and until when
-        self._members: Mapping[str, str] = {}  # their addresses at the last round
+        self._known: tuple[int, set[str]] = 0, set()  # members' addresses that the others of this version can know
 
     def _tell_end(self, sentence: str) -> None:
         if not (self.is_terse and sentence in self._told):
@@ -187,7 +187,8 @@ class Servers:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
-        self._follow_members(self._machine.notes.members)
+        if self._known[0] != self._others_version or not self._known[1]:
+            self._known = self._others_version, {*self._machine.notes.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
@@ -208,10 +209,13 @@ class Servers:
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
-    def _follow_members(self, members: Mapping[str, str]) -> None:
-        former, self._members = self._members, members
-        if former and set(former.values()).isdisjoint(members.values()):  # nobody is left to tell them of the new ones
+    def follow_members(self, answering: Iterable[str]) -> None:
+        """Call it under a leader, with the addresses of the members that answer.  The chunk servers and the gateway
+        learn of new members from one that they know, and start again if none of those is left."""
+        version, known = self._known
+        if known and version == self._others_version and known.isdisjoint(answering):
             self.restart_others()
+        self._known = version, {*self._machine.notes.members.values()}
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
@@ -226,14 +230,17 @@ class Servers:
                 self._launcher.poll()
 
     def _wanted(self) -> Iterator[Wanted]:
-        machine = self._machine
+        machine, members = self._machine, dict[int, Wanted]()
         for disk, record in machine.in_use():
             if disk.saved is not None:
                 if record.has_chunks:
                     yield self._chunk_server(disk, record)
                 is_member = machine.has_current_member(record) and record.member in machine.cleared - self.dismissed
-                if self.has_members and is_member and disk.saved.member == record.member:
-                    yield self._member(disk, record)
+                # A member that was removed while its disk was away may have the port of its successor.
+                has_port = record.member_port not in members or record.member in machine.notes.members
+                if self.has_members and is_member and has_port and disk.saved.member == record.member:
+                    members[record.member_port] = self._member(disk, record)
+        yield from members.values()
         if self.has_gateway:
             yield self._gateway(0)
             yield from (self._gateway(row) for row, start in enumerate(self.ledger.wanted) if start)

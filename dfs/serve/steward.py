@@ -201,6 +201,9 @@ class Steward:
             members[name] = str(Address(host, parse_address(address).port))
         members = machine.with_local_addresses(members)
         machine.note(members=members, is_founding=machine.notes.is_founding and status["leader"] is None)
+        if status["leader"]:
+            answering = {each["name"] for each in status["meta"] if each["role"] != "unreachable"}
+            self._servers.follow_members(address for name, address in members.items() if name in answering)
 
     # ---- with a leader
 
