@@ -114,11 +114,17 @@ class Owner:
         name = f"files/{len(self.ledger.files):02}"
         self.ledger.files[name] = file = StoredFile(content)
         write_file(self._host.disk, path := f"/{name}", content)
+        members = self._members()
         with suppress(DFSError):
             async with self.client(at) as client:
                 file.file_id = (await client.upload(path, name)).file_id
             await self._settle(name)
+            if self.images and not members <= self._members():  # one that has left may hold the name, but no commit
+                self.ledger.unsettled.add(name)
         return bool(file.file_id)
+
+    def _members(self) -> set[str]:
+        return {name for machine in self.machines if machine.state for name in machine.state.notes.members}
 
     async def rename(self, at: ServedMachine, name: str) -> None:
         """A change that no chunk knows of."""
