@@ -291,6 +291,7 @@ class Reporter:
         """Register if that is due, else send a heartbeat.  With a failed disk, report only that."""
         status = self._status
         if status.number and status.store.disk.condition.state is DiskState.FAILED:
+            self._registered = False  # so that an inventory which was cut short is asked for when the disk is back
             self._told = None  # again each time: a metadata server that has just started may not know this node yet
             await self._report_health(connection, status.health())
             return
