@@ -123,6 +123,18 @@ class HealthTests(SynchronousTestCase):
             known.add((free > 0, bool(trouble)))
         self.assertEqual(known, {(True, False), (True, True), (False, True)})
 
+    def test_disk_comes_back(self) -> None:
+        """The server registers again, so that it is asked for an inventory that the failure has cut short."""
+        cluster = Cluster(1)
+        disk, store = cluster.world.hosts["chunk-1"].disk, cluster.servers[1].store
+        assert store is not None and store.disk.watch is not None
+        cluster.world.run(5.0)
+        for folder in DATA, "":
+            disk.unmount(folder)
+            cluster.world.run_until(store.disk.watch.check())
+            cluster.world.run(5.0)
+        self.assertEqual(sum(isinstance(each, m.Register) for each in cluster.meta.heard), 2)
+
 
 class FailureTests(SynchronousTestCase):
     def test_each_time_is_logged(self) -> None:

@@ -13,6 +13,7 @@ from dfs.serve.sides import RIVALS_FRESH
 from dfs.simulation.cluster.disk_view import clone, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
+from dfs.simulation.serve.hunt import run_hunt
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.ledger import RENAMED
 from dfs.simulation.serve.owner import SETTLED, record_of
@@ -246,6 +247,10 @@ class PutBackTests(ForkCase):
         self.assertIn("knows more", old.refusals[-1])
         self.recover(new)
         self.assertEqual((self.names()[0], self.forks()), (f"files/00{RENAMED}", []))
+
+    def test_drawn_stories(self):
+        """A removed member returns with its successor's port, and chunk servers know only a dead member (S85)."""
+        self.assertEqual([run_hunt(seed).violations for seed in (6661, 6667)], [(), ()])
 
     def test_file_follows_the_tables(self):
         """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""
