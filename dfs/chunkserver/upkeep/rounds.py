@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.protocol.errors import DFSError
@@ -64,7 +64,8 @@ class Rounds:
                 await self._work()
         except DFSError as error:
             _log.info("the {name} was interrupted and will continue later: {error}", name=self._name, error=error)
-        except Exception:  # noqa: BLE001 - a defect in one round must not end the next ones
-            _log.failure("a round of the {name} failed", name=self._name)
+        except Exception as error:  # noqa: BLE001 - a defect in one round must not end the next ones
+            if not (self.stopped and isinstance(error, CancelledError)):  # a stop gives up on a disk that hangs
+                _log.failure("a round of the {name} failed", name=self._name)
         finally:
             self._round = None
