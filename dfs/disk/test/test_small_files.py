@@ -19,6 +19,7 @@ class DraftTests(SynchronousTestCase):
         self.assertEqual((disk.list_folder("/data"), small_files.read_file(disk, "/data/file")), (["file"], b"content"))
 
     def test_earlier_draft_stays(self):
+        """It may be the sign that a folder is half made."""
         disk = World(1).host("nas").disk
         disk.make_folders("/data")
         small_files.write_draft(disk, "/data/file", b"")

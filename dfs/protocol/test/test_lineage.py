@@ -95,6 +95,7 @@ class OrderTests(SynchronousTestCase):
         self.assertEqual(LINEAGE_CODEC.encode(lineage).hex(), "010001" + "".join(f"{n:016x}" for n in range(1, 12)))
 
     def test_witness_fits_its_file(self):
+        """A member keeps its lineage in a small record."""
         longest = Lineage((Run(1),) * MAX_RUNS).tail()
         self.assertLessEqual(len(LINEAGE_CODEC.encode(longest)), MAX_PAYLOAD)
 

@@ -47,6 +47,7 @@ class OtherHistoryTests(SynchronousTestCase):
             self.assertEqual((core.state.log.last_checksum, core.commit_index, core.term), (ours[-1].checksum, 3, 1))
 
     def test_same_history(self):
+        """Equal checksums let the entries in, wherever the leader begins."""
         for previous in 3, 2, 1:
             core, _ = history(b"their run", b"same")
             self.append(core, previous)
