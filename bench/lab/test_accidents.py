@@ -50,10 +50,9 @@ class AccidentTests(SynchronousTestCase):
         self.assertEqual(self.status().count("is slow"), 1)
 
     def test_two_sites(self):
-        """No chunk is read from the far site.  A client rightly takes a far server that greets it much sooner than a
-        near one, so the distance has to exceed the time for which a busy machine holds a process up."""
+        """No chunk is read from the far site."""
         self.cluster.upload("a")
-        self.network.path(NEAR, FAR, round_trip=0.1, mbit=50)
+        self.network.path(NEAR, FAR, round_trip=0.03, mbit=50)
         self.assertLess(self.sent_in_download(FAR), MIB)
 
     def test_nobody_is_slow(self):
