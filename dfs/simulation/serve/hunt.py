@@ -224,8 +224,6 @@ class Hunt:
         except DFSError as error:
             return error.message
         allowed = frozenset() if owner.ledger.is_whole else REPORTS
-        if self.events["disk fails"] and any(each.state and each.state.notes.epoch for each in owner.machines):
-            allowed |= {ProblemKind.METADATA_SET_ASIDE}  # a damaged log is kept after a member has gone on alone
         if has_losses:
             allowed |= LOSSES
         if any(machine.host.wall_offset for machine in owner.machines):
