@@ -163,7 +163,7 @@ class ChunkWriter:
 
     def abort(self) -> None:
         """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
-        temporary file cannot be removed: the room tries again."""
+        temporary file cannot be removed: :meth:`Room.measure` tries again."""
         self._room.writers.discard(self)
         if self._file is None:
             return

@@ -63,7 +63,7 @@ def _leave_other_history(s: State, index: int) -> None:
     """The entry at ``index`` has the term of the leader's, but other bytes.  So a majority was put back to an older
     state, and has used that term again.  The leader's entries must never be appended to ours.
 
-    If more than the term's no-op is committed here, this member stays as it is, and the owner of the node sees that the
+    If more than the term's no-op is committed here, this member stays as it is, and the lineages show that the
     two have parted.  Otherwise it drops the rest.  The leader may have counted that, so it has to be elected again."""
     first = s.log.agreement(index, (s.log.term(index) or 0) - 1) + 1
     if s.commit > first or s.commit >= index:
