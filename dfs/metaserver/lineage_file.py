@@ -33,12 +33,14 @@ KIND = 5
 class MemberLineage:
     """:ivar committed: up to the last entry that it knows to be committed.  It may lack the two seconds before a crash.
     :ivar logged: up to the end of its log.  No majority lacks an acknowledged change there.
-    :ivar end: of its log; None if that was not read.
+    :ivar end: of its log; None if that was not read, or is empty.
+    :ivar is_damaged: its log cannot be read, and may have had more.
     """
 
     committed: Lineage
     logged: Lineage
     end: LogEnd | None = None
+    is_damaged: bool = False
 
     def acknowledged(self, epoch: int | None) -> Lineage:
         """What a cluster of that epoch must contain, or else its history has forked.
@@ -86,6 +88,8 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
             return NOTHING
         with closing(open_log(disk, f"{folder}/raft")) as log:
             committed = logged = lineage or Lineage()
+            if not log.last_index:  # a new member, which has acknowledged nothing
+                return MemberLineage(committed, logged)
             if log.base.index > logged.index:
                 return None
             for entry in entries_after(log, logged.index):
@@ -94,7 +98,7 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
             end = end_of(log)
             return MemberLineage(logged if end.configuration.voters == (log.identity.node,) else committed, logged, end)
     except StorageCorrupt:
-        return MemberLineage(lineage, lineage) if lineage else None
+        return MemberLineage(lineage, lineage, is_damaged=True) if lineage else None
     except (RaftError, DiskError, NotUnderstood):
         return None
 

@@ -12,7 +12,6 @@ from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
-from dfs.metaserver.lineage_file import NOTHING
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.protocol.messages.forks import MAX_WHERE, with_witness
@@ -53,9 +52,9 @@ def _is_in_doubt(disk: Disk, name: str, epoch: int, served: Lineage) -> bool:
 
     Either the log ends with a change that it does not know to be committed, and the others may have been put back.  Or
     it is damaged, and a recovery has gone on without it."""
-    if (member := disk.lineages[name]) is None or member is NOTHING:
+    if (member := disk.lineages[name]) is None:
         return False
-    return bool(epoch) if member.end is None else not contains(served, member.logged)
+    return bool(epoch) if member.is_damaged else not contains(served, member.logged)
 
 
 async def report(machine: Machine, client: Client, served: LineageReport) -> None:

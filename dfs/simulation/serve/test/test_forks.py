@@ -252,6 +252,10 @@ class PutBackTests(ForkCase):
         """A removed member returns with its successor's port, and chunk servers know only a dead member (S85)."""
         self.assertEqual([run_hunt(seed).violations for seed in (6661, 6667)], [(), ()])
 
+    def test_member_that_received_nothing(self):
+        """Its disk fails while it is made, after a recovery.  Its empty folder is deleted, and is no problem (S85)."""
+        self.assertEqual(run_hunt(6928).violations, ())
+
     def test_file_follows_the_tables(self):
         """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""
         nas = self.machine(1)
