@@ -36,7 +36,7 @@ class StoryTests(LabCase):
 
     def verify(self, traffic: Traffic, host: int) -> None:
         traffic.client = self.s3(f"http://{address(host)}:9000")
-        count = len(traffic.stored)
+        count = len(traffic.stored) + 1  # a gateway that restarts, as after a recovery, first ends the upload under way
         self.until(lambda: len(traffic.stored) > count, "a further object")
         for name in list(traffic.stored):
             traffic.verify(name)
