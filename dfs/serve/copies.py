@@ -35,17 +35,6 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
     return scheme if fits and policy_for(scheme, machines).per_machine < policy.per_machine else None
 
 
-def fills_a_disk(present: Scheme, wanted: Scheme, disks: Sequence[tuple[int, int]]) -> bool:
-    """Whether every disk would need a copy of every file, and one would have less than a tenth of its room left.
-
-    :param disks: the stored and the free bytes of each.
-    """
-    if wanted.is_coded or wanted.parity + 1 < len(disks):
-        return False
-    files = sum(stored for stored, _ in disks) / present.overhead
-    return any(files > 0.9 * (stored + free) for stored, free in disks)
-
-
 def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:
     """Whether the disks suffice for its scheme, but not within its limit for a machine, as after a retirement."""
     return (crowding(policy.scheme, machines) or 0) > policy.per_machine

@@ -30,7 +30,7 @@ from dfs.runtime.timeout import deadline
 from dfs.serve import labels, witnesses
 from dfs.serve import members as plan
 from dfs.serve.backups import BackupSchedule
-from dfs.serve.copies import fills_a_disk, is_too_strict, next_scheme
+from dfs.serve.copies import is_too_strict, next_scheme
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.metadata_disk import MetadataDisks, host_of_member
@@ -285,21 +285,20 @@ class Steward:
                 await client.folders.set_redundancy(each.folder, each.policy.scheme)
         scheme = next_scheme(policy, coding.machines, is_empty, is_whole) if may_change else None
         if policy is not None and scheme is not None and scheme.overhead > policy.scheme.overhead:
-            scheme = await self._most_that_fits(client, nodes, policy.scheme, scheme)
+            scheme = await self._set_most_that_fits(client, policy.scheme, scheme)
+        elif scheme is not None:
+            await client.folders.set_redundancy("", scheme, automatic=True)
         if scheme is None:
             return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
-        await client.folders.set_redundancy("", scheme, automatic=True)
         if policy is not None and scheme != policy.scheme:
             self._tell(f"files now get {scheme} instead of {policy.scheme}, those that are stored too")
         return scheme
 
-    async def _most_that_fits(
-        self, client: Client, nodes: Mapping[str, NodeInfo], present: Scheme, wanted: Scheme
-    ) -> Scheme | None:
-        """``wanted`` if the stored files have room in it, or else fewer copies that are still more than now."""
-        disks = [(node.bytes, node.free) for node in nodes.values() if node.state is NodeState.ALIVE and node.total]
+    async def _set_most_that_fits(self, client: Client, present: Scheme, wanted: Scheme) -> Scheme | None:
+        """``wanted`` if the leader finds room for it, or else fewer copies that are still more than now."""
         for scheme in (wanted, *map(Scheme.copies, range(wanted.parity, present.parity + 1, -1))):
-            if not fills_a_disk(present, scheme, disks) and not (await client.folders.coding("", scheme)).excess_bytes:
+            with suppress(BadRequest):
+                await client.folders.set_redundancy("", scheme, automatic=True)
                 return scheme
         if self._too_large != wanted:
             self._too_large = wanted

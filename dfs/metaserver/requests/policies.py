@@ -32,6 +32,7 @@ from dfs.protocol.redundancy import (
 from dfs.protocol.values import BLOCK, NodeState
 
 BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
+AUTOMATIC_SHARE = 0.9  # of each disk's room, for a scheme that no person has chosen; uploads get the rest
 ROOMY = 32  # large chunks that must fit on a disk
 
 
@@ -91,7 +92,7 @@ class PolicyRequests:
             policy = (await self._database.look(conversions.policy_of, "")).policy
         if policy is not None:
             former, size = await self._stored(leader, request.folder)
-            excess = _excess(leader, former, size, policy.scheme)
+            excess = _excess(leader, former, size, policy.scheme, AUTOMATIC_SHARE if policy.automatic else 1.0)
             if excess and policy.scheme.overhead > former.overhead:
                 raise does_not_fit(policy.scheme, excess)
 
@@ -155,15 +156,15 @@ def _healing(leader: Leader) -> m.HealingLeft:
     return m.HealingLeft(chunks, copies.is_looking() or copies.sweeps.is_counting, obstacle[:500])
 
 
-def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:
-    """How many of ``size`` bytes would find no room, if they gave up the space that they take now.
-    Raises NotReady if that depends on disks that have not yet reported to this leader."""
+def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: float = 1.0) -> int:
+    """How many of ``size`` bytes would find no room in this share of each disk, if they gave up the space that they
+    take now.  Raises NotReady if that depends on disks that have not yet reported to this leader."""
     roster, views = leader.services.roster, leader.views()
     share = size * former.overhead / max(1, sum(view.held for view in views))
     free: dict[str, list[int]] = {}
     for view in views:
         if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
-            free.setdefault(entry.record.machine, []).append(view.room + int(share * view.held))
+            free.setdefault(entry.record.machine, []).append(int(usable * (view.room + share * view.held)))
     excess = max(0, size - room(scheme, list(free.values())))
     if excess and any(view.state is NodeState.ALIVE and not view.total for view in views):
         raise NotReady("some disks have not reported their free space yet")

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.redundancy import Scheme, policy_for
-from dfs.serve.copies import fills_a_disk, next_scheme
+from dfs.serve.copies import next_scheme
 
 
 def after(scheme, before, now, automatic=True, is_whole=True, is_empty=False):
@@ -41,14 +41,3 @@ class CopiesTests(SynchronousTestCase):
             for is_whole in (False, True):
                 self.assertIsNone(after(scheme, before, [2], is_whole=is_whole))
         self.assertIsNone(after("1", [1], [4], automatic=False))
-
-
-class RoomTests(SynchronousTestCase):
-    def test_full_disk_gets_a_neighbour(self):
-        """A copy of everything on each would leave no room for uploads, also once the files are spread."""
-        one, two, three = map(Scheme.copies, (1, 2, 3))
-        for disks in [(65, 0), (0, 300)], [(20, 45), (45, 255)]:
-            self.assertTrue(fills_a_disk(one, two, disks))
-        self.assertTrue(fills_a_disk(two, three, [(65, 0), (65, 0), (0, 300)]))
-        self.assertFalse(fills_a_disk(one, two, [(65, 35), (0, 300)]))
-        self.assertFalse(fills_a_disk(one, two, [(65, 0), (0, 300), (0, 300)]))

@@ -10,7 +10,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.sides import RIVALS_FRESH
-from dfs.simulation.cluster.disk_view import clone, write_file
+from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import run_hunt
@@ -33,10 +33,6 @@ class ForkCase(ServeCase):
 
     def tables(self, nas):
         return next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
-
-    def write(self, name, content):
-        write_file(self.world.hosts["owner"].disk, "/files/written", content)
-        self.ask(lambda client: client.upload("/files/written", name))
 
     def renamed(self, nas, name="files/00"):
         self.do(self.owner.rename(nas, name))

@@ -22,6 +22,7 @@ from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.service import CALM
 from dfs.simulation.checks.logs import LogCheck
+from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import Hunt, run_hunt
@@ -51,6 +52,10 @@ class ServeCase(SynchronousTestCase):
 
     def wait(self, seconds=3 * DEAD_AFTER):
         self.do(self.owner.sleep(seconds))
+
+    def write(self, name, content):
+        write_file(self.world.hosts["owner"].disk, "/files/written", content)
+        self.ask(lambda client: client.upload("/files/written", name))
 
     def store(self):
         """Returns the id of the file."""
