@@ -159,6 +159,24 @@ class PutBackTests(ForkCase):
         self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
         self.assertEqual((self.names()[0], self.forks()), (name, []))
 
+    def test_third_machine_returns_with_more(self):
+        """Two were put back, and serve.  Status offers the side of the third, which has a rename (S85)."""
+        *restored, third = (self.machine(1) for _ in range(3))
+        self.wait()
+        image = self.owner.take_image()
+        name = self.renamed(third)
+        third.cut_power()
+        for each in restored:
+            self.owner.put_back(image, each, [ONE], with_memory=True)
+        for starting in restored, [third]:
+            for each in starting:
+                each.start()
+            self.wait()
+        self.assertIn("Or go on from the other side.", "".join(step.text for step in self.forks()[0].advice))
+        self.do(self.owner.choose(True))
+        self.wait()
+        self.assertEqual((self.names()[0], self.forks()), (name, []))
+
     def test_founder_was_replaced(self):
         """It knows none of the others, and they have no member on it any more (S85)."""
         founder = self.machine(1)
