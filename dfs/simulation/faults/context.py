@@ -42,6 +42,7 @@ class FaultContext:
     :ivar active: whether faults still come; False after the last one.
     :ivar broken: names of servers whose machine must be restarted before they can run again.
     :ivar excused: names of servers that a fault may have made end by themselves.
+    :ivar squeezed: names of members whose disk was made smaller than its content: they may end for lack of space.
     :ivar highest: the protocol version of the last upgrade.
     :ivar retired: names of servers whose disk is lost for good: they never run again.
     :ivar violations: broken promises that were seen, one sentence each.
@@ -56,6 +57,7 @@ class FaultContext:
         self.active = False
         self.broken: dict[str, None] = {}
         self.excused: dict[str, None] = {}
+        self.squeezed: set[str] = set()
         self.highest = 1
         self.retired: dict[str, None] = {}
         self.violations: list[str] = []

@@ -105,8 +105,7 @@ class NodeAdmin:
         """Make disks small enough for the balance to matter, and ask for a rebalancing."""
         for node in self._cluster.chunks.values():
             node.host.disk.capacity = min(node.host.disk.capacity, ROOM)
-        full = (name for name, node in self._cluster.meta.items() if not node.host.disk.free)  # it shares such a disk
-        self._context.excused |= dict.fromkeys(full)
+        self._context.squeezed |= {name for name, node in self._cluster.meta.items() if not node.host.disk.free}
         self._balanced = True
         await (await self._asked()).rebalance(action, 1 if action is RebalanceAction.START else 0)
 

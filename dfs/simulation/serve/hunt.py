@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection
@@ -150,13 +151,13 @@ class Hunt:
         led, has_rebuilt = begun, False
         if not owner.ledger.is_whole:
             await self._watch(2 * DEAD_AFTER)
+        for machine in owner.machines:  # its disks have come back
+            if machine.state is None and re.search("the recovery failed.*Input/output", "".join(machine.refusals[-1:])):
+                machine.start()
         while complaint := await self._complaint():
             now = self.world.clock.now
             if now - begun > SETTLE:
                 raise AssertionError(f"the cluster does not come to rest: {complaint}")
-            for machine in owner.machines:  # the message says to run it again
-                if machine.state is None and machine.refusals and "the recovery failed" in machine.refusals[-1]:
-                    machine.start()
             led = led if complaint == NO_LEADER else now
             if now - led > 60.0:
                 led = now

@@ -70,7 +70,7 @@ class Ledger:
                 yield f"{name} is back after it was deleted"
             elif not isinstance(content, Exception):
                 yield from [] if content == file.content else [f"{name} has other bytes than were stored"]
-            elif self.has_all_bytes and not file.may_be_deleted:
+            elif (self.has_all_bytes or file.content in on_disk) and not file.may_be_deleted:
                 yield f"{name} cannot be read: {content}"
         for word in self.missing(found):
             is_upload = word in self.files

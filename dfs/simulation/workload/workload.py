@@ -392,9 +392,11 @@ class Workload:
 
     def _judge_ends(self) -> None:
         """Check that no server ended by itself without a fault that explains it."""
+        context = self.faults.context
         for name, node in self.cluster.nodes.items():
-            if node.fatal and name not in self.faults.context.excused:
-                self.durability.violated(f"{name} ended by itself: {node.fatal[0]}")
+            ends = [each for each in node.fatal if not (name in context.squeezed and "No space left" in str(each))]
+            if ends and name not in context.excused:
+                self.durability.violated(f"{name} ended by itself: {ends[0]}")
 
     async def _read_back(self, reader: ClusterClient) -> None:
         """Read every name once more with a new client; no read may fail."""
