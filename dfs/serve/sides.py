@@ -148,6 +148,8 @@ class Sides:
         elsewhere = self._recent_members() if report else []
         if machine.rivals or elsewhere:  # a machine that was put back may not know this one
             is_due |= now - self._asked_at >= RIVALS_FRESH
+        if not is_ours:  # the notes may be too old to have the address at which that side answered
+            elsewhere = [each["address"] for each in status["meta"] if each["address"]]
         if is_due or not is_ours or (report and not self._is_as_known(report, leader)):
             self._asked_at = now
             reports += await self._ask_all(status, elsewhere)

@@ -266,6 +266,10 @@ class PutBackTests(ForkCase):
         """A removed member returns with its successor's port, and chunk servers know only a dead member (S85)."""
         self.assertEqual([run_hunt(seed).violations for seed in (6661, 6667)], [(), ()])
 
+    def test_other_side_at_an_unknown_address(self):
+        """Old notes lack a member, at whose address the leader of a recovery answers.  The sides meet (S85)."""
+        self.assertEqual(run_hunt(8038).violations, ())
+
     def test_member_that_received_nothing(self):
         """Its disk fails while it is made, after a recovery.  Its empty folder is deleted, and is no problem (S85)."""
         self.assertEqual(run_hunt(6928).violations, ())
