@@ -97,19 +97,24 @@ def _last(member: MemberLineage) -> object:
     return member.committed.runs[-1]
 
 
-def held_back(behind: Mapping[str, MemberLineage], running: Collection[str] = ()) -> set[str]:
+def held_back(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberLineage]) -> set[str]:
     """Those of the members that are behind which must not start, because they could elect one of themselves.
 
     :param running: further members that are behind.
     """
-    group, held = set(running), set()
+    group, held = dict(running), set()
     for name, member in behind.items():
-        known = member.end.configuration if member.end else None
-        if known and name in known.voters and len((group | {name}).intersection(known.voters)) >= known.quorum:
+        if _can_elect(group | {name: member}):
             held.add(name)
         else:
-            group.add(name)
+            group[name] = member
     return held
+
+
+def _can_elect(group: Mapping[str, MemberLineage]) -> bool:
+    """Each counts the votes by the members in its own log."""
+    known = ((name, member.end.configuration) for name, member in group.items() if member.end)
+    return any(name in each.voters and len(group.keys() & each.voters) >= each.quorum for name, each in known)
 
 
 def newest(bases: Sequence[T], lineage_of: Callable[[T], Lineage | None], served: Lineage) -> T:

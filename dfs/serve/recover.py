@@ -183,7 +183,7 @@ def _there(machine: Machine, best: Survivor, current: list[Survivor], others: li
     served, own = machine.memory.position, known.get(best.name)
     if own is not None and is_behind(own, served, ()):
         return set()
-    barred = held_back({name: each for name, each in known.items() if is_behind(each, served, known.values())})
+    barred = held_back({name: each for name, each in known.items() if is_behind(each, served, known.values())}, {})
     barred |= {name for name, each in known.items() if own and have_parted(own.committed, each.committed)}
     able = {*(each.name for each in current), *(view.node for view in others)} - barred
     return set() if best.name in barred else able.intersection(best.end.configuration.voters)

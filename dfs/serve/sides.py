@@ -47,7 +47,7 @@ class Sides:
         self.have_parted = False
         self._machine, self._servers, self._runtime, self._dead_after = machine, servers, runtime, dead_after
         self._led_at = self._asked_at = self._now()
-        self._behind: set[str] = set()  # members that were started although they are
+        self._behind: dict[str, MemberLineage] = {}  # members that were started although they are
         self._found_at: dict[str, float] = {}  # members of other sides
         self._listed_at: dict[str, float] = {}  # addresses of members on other machines
 
@@ -97,7 +97,8 @@ class Sides:
         machine = self._machine
         members = [each for each in _members(machine) if machine.is_of_our_side(each[1])]
         machine.cleared &= {record.member for _, record in members}
-        self._behind &= set() if machine.is_led else machine.cleared
+        still_behind = set() if machine.is_led else machine.cleared
+        self._behind = {name: own for name, own in self._behind.items() if name in still_behind}
         waiting = [(disk, record.member) for disk, record in members if record.member not in machine.cleared]
         known = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None] if waiting else []
         behind, unread = {}, set()
@@ -111,7 +112,7 @@ class Sides:
         for disk, name in waiting:
             if name not in machine.held_back | unread and disk.record and disk.record.recovery is None:
                 machine.cleared.add(name)
-                self._behind |= behind.keys() & {name}
+                self._behind |= {name: behind[name]} if name in behind else {}
         for disk, record in members:
             disk.is_log_read &= self._servers.has_ended(record.member)
         return not unread
