@@ -178,13 +178,16 @@ def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:
 
 
 def _there(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
-    """The voters in the log of ``best`` that could go on with it.  None can, if it lacks what was served."""
+    """The voters in the log of ``best`` that could go on with it.  None can, if it lacks what was served.  Nor can one
+    whose longer log has other voters."""
     known = {each.name: each.lineage for each in current if each.lineage is not None}
     served, own = machine.memory.position, known.get(best.name)
     if own is not None and is_behind(own, served, ()):
         return set()
     barred = held_back({name: each for name, each in known.items() if is_behind(each, served, known.values())}, {})
     barred |= {name for name, each in known.items() if own and have_parted(own.committed, each.committed)}
+    longer = (each for each in current if (each.end.term, each.end.index) > (best.end.term, best.end.index))
+    barred |= {each.name for each in longer if each.end.configuration.voters != best.end.configuration.voters}
     able = {*(each.name for each in current), *(view.node for view in others)} - barred
     return set() if best.name in barred else able.intersection(best.end.configuration.voters)
 

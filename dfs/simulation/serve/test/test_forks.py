@@ -270,6 +270,17 @@ class PutBackTests(ForkCase):
         """Old notes lack a member, at whose address the leader of a recovery answers.  The sides meet (S85)."""
         self.assertEqual(run_hunt(8038).violations, ())
 
+    def test_removed_member_makes_no_majority(self):
+        """By its own log it is one of three.  One of the two real members is lost, so a recovery is needed (S85)."""
+        nas = self.machine(2, has_ssd=True)
+        self.wait()
+        nas.leaves_out = True
+        self.boot(nas, ONE, TWO)
+        nas.leaves_out = False
+        self.boot(nas, ONE, nas.metadata)
+        self.recover(nas)
+        self.assertEqual((nas.refusals, self.is_serving()), ([], True))
+
     def test_member_that_received_nothing(self):
         """Its disk fails while it is made, after a recovery.  Its empty folder is deleted, and is no problem (S85)."""
         self.assertEqual(run_hunt(6928).violations, ())
