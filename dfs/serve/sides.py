@@ -210,7 +210,8 @@ class Sides:
         machine = self._machine
         epoch, leaders = machine.notes.epoch, [(each, side_of(each)) for each in _leaders(reports)]
         for each in reports:
-            is_foreign = each.term and epoch_of(each.term) != epoch
+            has_parted = any(have_parted(each.lineage, leader.lineage) for leader, _ in leaders)
+            is_foreign = has_parted or (each.term and epoch_of(each.term) != epoch)  # its leader is one of its members
             machine.add_rivals([*each.rivals, *(member.address for member in each.members if is_foreign)])
         kin = [(each, side) for each, side in leaders if side.epoch == epoch]
         ours = next((side for each, side in kin if not lacks(each.lineage, machine.memory.position)), None)

@@ -177,6 +177,24 @@ class PutBackTests(ForkCase):
         self.wait()
         self.assertEqual((self.names()[0], self.forks()), (name, []))
 
+    def test_only_a_follower_of_the_founder_is_known(self):
+        """It has three members of its own again.  The others reach one that does not lead, and find the rest (S85)."""
+        founder = self.machine(3)
+        image = self.owner.take_image()
+        other, third = self.machine(1), self.machine(1)
+        name = self.renamed(other)
+        self.owner.put_back(image, founder, [ONE, TWO, THREE], with_memory=True)
+        other.cut_power()
+        third.cut_power()
+        self.boot(founder, TWO, THREE)
+        founder.mount(ONE)
+        self.wait()
+        other.start()
+        third.start()
+        self.wait(RIVALS_FRESH + 2 * DEAD_AFTER)
+        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.assertEqual(self.names()[0], name)
+
     def test_founder_was_replaced(self):
         """It knows none of the others, and they have no member on it any more (S85)."""
         founder = self.machine(1)
