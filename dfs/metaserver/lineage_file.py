@@ -88,7 +88,7 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
             return NOTHING
         with closing(open_log(disk, f"{folder}/raft")) as log:
             committed = logged = lineage or Lineage()
-            if not log.last_index:  # a new member, which has acknowledged nothing
+            if lineage and not lineage.index and not log.last_index:  # a new member, which has received nothing
                 return MemberLineage(committed, logged)
             if log.base.index > logged.index:
                 return None
