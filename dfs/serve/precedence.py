@@ -55,8 +55,8 @@ def yields(ours: Side, theirs: Side, remembered: int | None) -> bool:
     :param remembered: the epoch that this machine has served last.
     """
     if theirs.led_ms is not None and not ours.is_able:
-        has_our_majority = 2 * len(theirs.members.keys() & ours.members.keys()) > len(ours.members)
-        return has_our_majority or not is_stale(theirs, ours)  # then our folder is reported to them as a fork
+        has_our_majority = theirs.members.keys() == ours.members.keys()  # it has elected them, so we cannot go on
+        return has_our_majority or not is_stale(theirs, ours)
     if ours.led_ms is not None and not theirs.is_able:
         return False
     if (ours.epoch in theirs.overruled) != (theirs.epoch in ours.overruled):

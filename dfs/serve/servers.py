@@ -178,6 +178,10 @@ class Servers:
     def has_ended(self, name: str) -> bool:
         return name not in self._running or self._running[name].has_ended
 
+    def is_removed(self, name: str) -> bool:
+        """Whether it has ended for good, because the cluster has removed it."""
+        return name in self._running and self._running[name].is_removed
+
     def last_words(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""
         ending = self._running[name].ending() if name in self._running else None

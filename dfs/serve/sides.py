@@ -97,7 +97,7 @@ class Sides:
         machine = self._machine
         members = [each for each in _members(machine) if machine.is_of_our_side(each[1])]
         machine.cleared &= {record.member for _, record in members}
-        still_behind = set() if machine.is_led else machine.cleared
+        still_behind = {name for name in machine.cleared if not (machine.is_led or self._servers.is_removed(name))}
         self._behind = {name: own for name, own in self._behind.items() if name in still_behind}
         waiting = [(disk, record.member) for disk, record in members if record.member not in machine.cleared]
         known = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None] if waiting else []
@@ -225,6 +225,8 @@ class Sides:
             parted = {*leader.parted, *(each.node for each in reports if have_parted(each.lineage, leader.lineage))}
             own = {record.member for _, record in _members(self._machine) if machine.is_of_our_side(record)}
             self._servers.dismissed |= (parted & own) - {leader.node}
+            if parted & own and leader.node not in machine.notes.members:  # no member that we know would lead us to it
+                machine.follow(best.epoch, best.members)
         return leader
 
     def _leaderless(self, reports: list[LineageReport], strays: list[LineageReport], is_too_old: bool) -> Side:

@@ -7,10 +7,11 @@ from dfs.metaserver.apply.commands import AdvanceTime
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
+from dfs.raft.storage.log_format import SECTOR
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.sides import RIVALS_FRESH
-from dfs.simulation.cluster.disk_view import clone
+from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import run_hunt
@@ -176,6 +177,60 @@ class PutBackTests(ForkCase):
         self.do(self.owner.choose(True))
         self.wait()
         self.assertEqual((self.names()[0], self.forks()), (name, []))
+
+    def test_stale_pair_beside_a_sound_majority(self):
+        """A replaced member and one that was put back elect a leader.  The other two do not follow it (S85)."""
+        replaced, restored, third = (self.machine(1) for _ in range(3))
+        image = self.owner.take_image()
+        replaced.cut_power()
+        self.owner.machines.append(self.owner.machines.pop(0))  # the next one joins through the first
+        self.do(self.owner.add_machine(1))
+        successor = self.owner.machines[-1]
+        self.wait(4 * DEAD_AFTER)
+        name = self.renamed(third)
+        for each in restored, third, successor:
+            each.cut_power()
+        self.owner.put_back(image, restored, [ONE], with_memory=True)
+        for starting in [replaced, restored], [third], [successor]:
+            for each in starting:
+                each.start()
+            self.wait(DEAD_AFTER)
+        self.wait(RIVALS_FRESH)
+        self.assertEqual(len({frozenset(each.state.notes.members) for each in self.owner.machines}), 1)
+        self.assertEqual(self.names()[0], name)
+
+    def test_removed_member_holds_nobody_back(self):
+        """It starts first, beside one of the present majority.  The other, which is behind, is mounted later (S85)."""
+        nas = self.machine(4)
+        self.wait()
+        first, behind, removed = (path for path, drive in nas.drives.items() if record_of(drive).member)
+        (successor,) = nas.drives.keys() - {first, behind, removed}
+        self.boot(nas, first, behind, successor)
+        self.wait()
+        nas.cut_power()
+        del nas.system.mounts[behind]
+        nas.start()
+        self.wait(DEAD_AFTER / 2)
+        self.store()
+        self.wait(SETTLED)
+        self.boot(nas, first, removed)
+        nas.mount(behind)
+        self.wait()
+        self.assertTrue(self.is_serving())
+
+    def test_log_that_looks_empty(self):
+        """The other side's log is cut behind its header, and its lineage is gone.  Its tables are kept (S85)."""
+        nas = self.two_of_three_put_back()
+        nas.cut_power()
+        files, folder = nas.drives[THREE].files, f"{ROOT}/{SET_ASIDE}"
+        for path in [path for path in paths(files, f"{folder}/raft") if "/log-" in path]:
+            header = peek(files, path)[:SECTOR]
+            remove_file(files, path)
+            write_file(files, path, header)
+        self.assertTrue(lineage_file.read_member(files, folder).is_damaged)
+        remove_file(files, f"{folder}/{lineage_file.NAME}")
+        self.boot(nas, ONE, TWO, THREE)
+        self.assertEqual(self.kept(nas), [THREE])
 
     def test_only_a_follower_of_the_founder_is_known(self):
         """It has three members of its own again.  The others reach one that does not lead, and find the rest (S85)."""
