@@ -42,8 +42,16 @@ class GatewayProcessesTests(ServeCase):
         return done
 
     def is_served_by_further(self, served, context):
-        """Whether a new connection by HTTPS is, which gets its answer in any case."""
+        """Whether one of several new connections is.  One alone goes to the first gateway while both have as many."""
+        with contextlib.ExitStack() as stack:
+            place = self.address(1), 9443
+            sockets = [stack.enter_context(socket.create_connection(place, TIMEOUT)) for _ in range(6)]
+            return any(self.is_at_further(served, context, each) for each in sockets)
+
+    def is_at_further(self, served, context, plain):
+        """It gets its answer by HTTPS in any case."""
         connection = HTTPSConnection(self.address(1), 9443, timeout=TIMEOUT, context=context)
+        connection.sock = context.wrap_socket(plain, server_hostname=self.address(1))
         with contextlib.closing(connection):
             connection.request("GET", "/_console/")
             self.assertIn(b"<html", connection.getresponse().read())
