@@ -15,7 +15,7 @@ from typing import Any
 from attrs import define
 
 from bench.chaos.client import FAR_LOGIN
-from bench.chaos.journal import BUCKET, COPY, READ_BACK
+from bench.chaos.journal import BUCKET, COPY
 from bench.lab.case import CLIENT, Laboratory
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS, address
@@ -190,17 +190,11 @@ class Cluster(Laboratory):
         self.programs[name] = self.launch(name, command)
 
     def finish_client(self, name: str) -> None:
-        """Let it end what it is at.  The read-back grows with the run, and may take any time while it gets on."""
+        """Let it end what it is at."""
         process = self.programs.pop(name)
         assert process.stdin is not None
         process.stdin.close()
-        journal = Path(self.folder, f"{name}.jsonl")
-
-        def progress() -> tuple[int | None, int]:
-            return process.poll(), journal.stat().st_size if name == READ_BACK and journal.exists() else 0
-
-        while (seen := progress())[0] is None:
-            self.until(lambda: progress() != seen, f"the end of {name}", 600)
+        self.until(lambda: process.poll() is not None, f"the end of {name}", 600)
         require(process.returncode == 0, f"{name} failed")
 
     # ---- questions

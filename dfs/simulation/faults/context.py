@@ -43,7 +43,6 @@ class FaultContext:
     :ivar broken: names of servers whose machine must be restarted before they can run again.
     :ivar excused: names of servers that a fault may have made end by themselves.
     :ivar squeezed: names of members whose disk was made smaller than its content: they may end for lack of space.
-    :ivar were_read_only: names of servers whose disk has refused writes for a while.
     :ivar highest: the protocol version of the last upgrade.
     :ivar retired: names of servers whose disk is lost for good: they never run again.
     :ivar violations: broken promises that were seen, one sentence each.
@@ -59,7 +58,6 @@ class FaultContext:
         self.broken: dict[str, None] = {}
         self.excused: dict[str, None] = {}
         self.squeezed: set[str] = set()
-        self.were_read_only: set[str] = set()
         self.highest = 1
         self.retired: dict[str, None] = {}
         self.violations: list[str] = []

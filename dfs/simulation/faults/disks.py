@@ -122,7 +122,6 @@ def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
     """The disk refuses writes for a while (S50).  A metadata server may end because of it."""
     node = context.any_node()
     context.note("read-only disk", node.name)
-    context.were_read_only.add(node.name)
     node.host.disk.read_only = True
     _for_a_while(context, node, lambda: setattr(node.host.disk, "read_only", False))
 

@@ -51,9 +51,9 @@ class Drive:
         clone(image, self.files, ROOT)
 
     def holds(self, folder: str, words: Iterable[bytes]) -> set[bytes]:
-        """Those of the words that lie in the folders whose names begin so.  An unfinished write holds nothing."""
+        """Those of the words that lie in the folders whose names begin so."""
         names = [path for path in paths(self.files, ROOT) if path.startswith(f"{ROOT}/{folder}")]
-        contents = [content for path in names if not path.endswith(".tmp") and (content := peek(self.files, path))]
+        contents = [content for path in names if (content := peek(self.files, path))]
         return {word for word in words if any(word in content for content in contents)}
 
 

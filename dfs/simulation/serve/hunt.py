@@ -227,8 +227,6 @@ class Hunt:
         allowed = frozenset() if owner.ledger.is_whole else REPORTS
         if has_losses:
             allowed |= LOSSES
-        if self.events["disk fills"]:
-            allowed |= {ProblemKind.TRASH}  # it may have ended early, which is reported for a day
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
         if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:

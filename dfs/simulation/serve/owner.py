@@ -14,7 +14,7 @@ from dfs.client.admin.rebuild import Rebuild, Settings
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
-from dfs.client.health.answer import Advice, Problem
+from dfs.client.health.answer import Problem
 from dfs.client.logins import Login
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import NodeState
@@ -196,15 +196,11 @@ class Owner:
         if any(map(record_of, machine.drives.values())):
             self.machines.append(machine)
 
-    async def recover(self, machine: ServedMachine, base: str = "", shown: Iterable[Drive] = ()) -> None:
-        """`dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command follows.
-
-        :param shown: drives that a fork names.  The owner chooses against them also while they are away.
-        """
+    async def recover(self, machine: ServedMachine, base: str = "") -> None:
+        """`dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command follows."""
         ledger, told, refusals = self.ledger, len(machine.told), len(machine.refusals)
         own = [drive for path, drive in machine.drives.items() if machine.is_mounted(path)]
-        held = self.held([*self.mounted(), *shown] if base else own)
-        was_whole, ledger.is_whole = ledger.is_whole, False
+        was_whole, ledger.is_whole, held = ledger.is_whole, False, self.held(self.mounted() if base else own)
         machine.start(recover=True, base=base)
         await self.until(lambda: any(map(_is_outcome, machine.told[told:])) or machine.state is None, 120.0)
         if len(machine.refusals) == refusals:
@@ -222,17 +218,12 @@ class Owner:
         steps = [step for fork in forks for step in fork.advice if step.commands and "--recover" in step.commands[0]]
         if not steps:
             return False
-        sides = [self._side_of(step) for step in steps]
-        shown = [drive for each, base in sides for path, drive in each.drives.items() if base.startswith(f"{path}/")]
-        await self.recover(*sides[-1 if other_side else 0], shown)
-        return True
-
-    def _side_of(self, step: Advice) -> tuple[ServedMachine, str]:
-        """Where to type the command, and its --from."""
+        step = steps[-1 if other_side else 0]
         base = step.commands[0][step.commands[0].index("--from") + 1]
         named = [each for each in self.machines if f" on {each.name}" in step.text or each.host.ip in step.text]
         machine = (named or self.machines)[0]
-        return machine, base.replace(ROOT, machine.metadata)  # a member tells its path as it sees it
+        await self.recover(machine, base.replace(ROOT, machine.metadata))  # a member tells its path as it sees it
+        return True
 
     async def rebuild(self) -> None:
         """`dfs rebuild`.  Raises DFSError."""

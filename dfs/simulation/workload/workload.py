@@ -29,7 +29,6 @@ from dfs.simulation.checks.durability import DurabilityCheck
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, HostDown, SimulatedCluster
 from dfs.simulation.cluster.disk_view import peek, remove_file
-from dfs.simulation.cluster.replica_view import ReplicaView
 from dfs.simulation.faults import Faults
 from dfs.simulation.history.files import ANY, FileHistory, Kind, Operation, Outcome
 from dfs.simulation.workload.changes import Changes, Work
@@ -105,7 +104,6 @@ class Workload:
         await self.faults.node_admin.finish()
         if self.plan.codes:  # only now are the drained servers back, which the last scheme needs
             await settle_scheme(cluster.client())
-        self._restart_for_unlisted_files()
         reader = cluster.client()
         await self.durability.settled(SETTLE)
         await heard
@@ -391,14 +389,6 @@ class Workload:
             self.durability.violated(f"a fresh write took {waited:.1f} s, more than {limit:g}")
         if not any(operation.outcome is Outcome.DONE for operation in self.history.of("last/write")):
             self.durability.violated("a fresh write failed though all was well again")
-
-    def _restart_for_unlisted_files(self) -> None:
-        """A disk that turns read-only can fail a write behind its rename.  Only the next start lists that file."""
-        replicas = ReplicaView(self.cluster)
-        for name, node in self.cluster.chunks.items():
-            if name in self.faults.context.were_read_only and replicas.is_open(name) and replicas.orphans(name, ()):
-                node.kill()
-                node.start()
 
     def _judge_ends(self) -> None:
         """Check that no server ended by itself without a fault that explains it."""
