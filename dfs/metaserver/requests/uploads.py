@@ -124,6 +124,7 @@ class UploadRequests:
         length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < _quorum(leader, upload):  # better a node that failed before than none
+            reservation.answered(())  # or the first draw would take the last room from the second
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
         placed = await self._placed(leader, reservation, command, Placements, upload)
@@ -258,6 +259,7 @@ class UploadRequests:
         except Unavailable as error:
             if upload is None or isinstance(error, NotReady):
                 raise
+            reservation.answered(())  # its own nodes are no reason for the refusal
             length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
             raise await full_disks.refusal(leader, upload.replication, length) or error from None
         finally:

@@ -121,6 +121,20 @@ class UploadingTests(SynchronousTestCase):
         stale = cluster.commit_chunk(granted.file_id, first)
         self.assertIs(stale, m.CommitOutcome.STALE)
 
+    def test_replacement_in_the_last_room(self) -> None:
+        """Two disks have room for one chunk each, and one of them has failed a write.  The chunk gets both again."""
+        cluster = self.cluster(2)
+        granted = cluster.create("a")
+        term = cluster.leader().term
+        assert term is not None
+        for chunk in cluster.chunks:
+            chunk.free = term.services.roster.marks(term.services.roster.entry(chunk.node)).uploads + CHUNK_SIZE
+        cluster.world.run(1.0)
+        first = granted.placements[0]
+        request = m.ReplaceChunk(cluster.operation(), granted.file_id, 1, 0, first.generation, (first.targets[0].name,))
+        (second,) = cluster.ask(cluster.leader(), request).placements
+        self.assertCountEqual(second.targets, first.targets)
+
     def test_stall_expires_nothing(self) -> None:
         """An upload whose time-out passed while the leader stood still lives on (S34, S40)."""
         cluster = self.cluster(3, short=True)
