@@ -74,7 +74,7 @@ class Damage:
 
 
 class UnreadableFiles:
-    """Files that the disk did not read, off the list and left where they are.
+    """Files that the disk did not read, or whose write failed behind the rename: off the list and left where they are.
 
     :ivar paths: of the files, the one that was tried longest ago first.
     """

@@ -13,7 +13,7 @@ from dfs.chunkserver.files.reader import ChunkReader, FirstRead
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import ChunkWriter, NewFile
-from dfs.chunkserver.store.damage import DamageCheck
+from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.group_sync import GroupSync
 from dfs.chunkserver.store.hashes import Hashes
@@ -45,11 +45,12 @@ class WriteHandle:
         locks: RefLocks,
         saved: SavedIndex,
         hashes: Hashes,
+        unlisted: UnreadableFiles,
         ref: ChunkRef,
         writer: ChunkWriter,
         groups: GroupSync[NewFile] | None,
     ) -> None:
-        self._groups = groups
+        self._groups, self._unlisted = groups, unlisted
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
         self._saved, self._hashes, self._ref, self._writer = saved, hashes, ref, writer
 
@@ -63,7 +64,7 @@ class WriteHandle:
 
     async def finish(self, blocks: Sequence[Block], length: int, sha256: bytes) -> HeldReplica:
         """Append the last blocks and make the replica durable, or find that the very same one is there already.  When
-        it returns, it is durable; after an error nothing is left, or a whole file that the next start finds."""
+        it returns, it is durable; after an error nothing is left, or a whole file that is bound for the quarantine."""
         try:
             return await self._publish(blocks, length, sha256)
         except Exception:
@@ -98,7 +99,7 @@ class WriteHandle:
                     return held
             except DFSError:
                 if self._writer.is_renamed:
-                    self._saved.keep(marker)
+                    self._unlisted.add(disk.layout.path(ref))
                 raise
             finally:
                 self._numbers.settle(number)

@@ -110,11 +110,6 @@ class SavedIndex:
             if not self._busy[name]:
                 del self._busy[name]
 
-    def keep(self, name: str) -> None:
-        """A change has failed and left a file that the index lacks.  Its marker stays for the next start."""
-        if self._markers.pop(name, None) is not None:
-            self._epoch += 1  # or another try would get the same marker, and have it removed
-
     async def before_removal(self, name: str) -> None:
         """Leave a marker of :meth:`changing`, if there is room for it.  Raises DFSError."""
         if name and not self._markers[name]:

@@ -203,7 +203,9 @@ class ChunkStore:
             is_upload, self.saved.is_marking, has_fast_hash,
         )  # fmt: skip
         groups = self._new_files if self._rules.durable and not is_upload else None
-        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, self.hashes, ref, writer, groups)
+        return WriteHandle(
+            disk, self.index, self.numbers, self.locks, self.saved, self.hashes, self.unreadable, ref, writer, groups
+        )
 
     def _publish_all(self, group: Sequence[NewFile]) -> Deferred[Any]:
         self.disk.check_writable()  # what waits when a sync fails is not written any more

@@ -7,11 +7,14 @@ import errno
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import Unreadable
+from dfs.chunkserver.files.writer import ChunkWriter
 from dfs.chunkserver.store.damage import MOST_UNREADABLE
+from dfs.chunkserver.test.fakes import put
 from dfs.chunkserver.test.storecase import CONTENT
-from dfs.chunkserver.upkeep.test.test_quarantine import ADMIT, KeepingCase
+from dfs.chunkserver.upkeep.test.test_quarantine import ADMIT, KEEP, KeepingCase
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealFile
+from dfs.protocol.errors import DiskFailed
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
 COUNT = MOST_UNREADABLE + 3
@@ -53,6 +56,21 @@ class UnreadTests(KeepingCase):
         self.age(80)
         self.assertEqual((len(self.store.index), self.store.unreadable.paths, self.files()), (COUNT, {}, []))
         self.assertEqual((self.read(LAST), self.store.damage.trouble), (CONTENT, ""))
+
+    def test_write_fails_behind_its_rename(self) -> None:
+        """The file that nobody lists leaves for the quarantine without a restart."""
+        self.is_torn, ref = False, ChunkRef(FileId(2), 0, Generation(1))
+
+        def refuse(*arguments: object) -> None:
+            raise DiskError(self.root, "Input/output error", errno.EIO)
+
+        patch = self.patch(ChunkWriter, "sync_name", refuse)
+        self.failureResultOf(Deferred.fromCoroutine(put(self.store, ref, CONTENT)), DiskFailed)
+        patch.restore()
+        self.assertEqual(self.left(ref), [self.layout.name(ref)])
+        self.verdict = KEEP
+        self.age(80)
+        self.assertEqual((self.left(ref), len(self.store.quarantine.of(ref))), ([], 1))
 
     def test_all_at_once(self) -> None:
         """However long quarantined replicas wait for their turn, these do not: nobody else may have their chunks."""
