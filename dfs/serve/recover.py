@@ -259,19 +259,23 @@ async def _served(machine: Machine, runtime: Runtime) -> LineageReport | None:
 
 
 async def _keep(machine: Machine, runtime: Runtime, tell: Callable[[str], None], served: LineageReport) -> str:
-    """The served side stays as it is, and gets the files that only the other sides have."""
+    """The served side stays as it is, and gets the files that only the other sides have.
+
+    Every disk must answer unless it is dead, because it may hold those files, and erasing goes on afterwards."""
     try:
         async with connect(machine.own_side, runtime=runtime, login=machine.login) as client:
             await witnesses.report(machine, client, served)
             if not (await client.monitor.lineage()).open_forks:
                 return "the cluster serves that state already, and no fork is open"
             nodes = [node for node in await client.operator.nodes() if node.state is not NodeState.DEAD]
-        elsewhere = (node.address for node in nodes if node.name not in machine.notes.disks)
+        here = {record.name for disk, record in machine.in_use() if disk.is_present}
+        elsewhere, living = (node.address for node in nodes if node.name not in here), {node.address for node in nodes}
         addresses = tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *elsewhere)))
-        settings = Settings(machine.key, machine.own_side, addresses, False, True, restore.PATIENCE, True)
+        settings = Settings(machine.key, machine.own_side, addresses, False, True, restore.PATIENCE, True, living)
         report = await Rebuild(runtime, settings, restore.teller(tell)).run()
     except DFSError as error:
-        raise CommandFailed(f"the fork is still open: {error.message}", "run this command again") from error
+        hint = "run this command again when `dfs status` shows every disk as working or as dead"
+        raise CommandFailed(f"the fork is still open: {error.message}", hint) from error
     added, apart = report.verdicts[Verdict.RECOVERED], report.verdicts[Verdict.LOST_AND_FOUND]
     return (
         f"the cluster keeps the state that it serves, and the fork has ended. Files of the other side that were added: "

@@ -87,7 +87,7 @@ NO_FORKS = EndForks(())
 class Settings:
     """
     The options of a rebuild.  ``patience`` in seconds for each question; ``allow_missing``: go on without servers that
-    do not answer; ``may_find_none``: even if none does.
+    do not answer, unless they are ``awaited``; ``may_find_none``: even if none does.
     """
 
     key: bytes
@@ -97,6 +97,7 @@ class Settings:
     allow_missing: bool
     patience: float
     may_find_none: bool = False
+    awaited: Container[str] = ()
 
 
 @define
@@ -400,7 +401,8 @@ class Rebuild:
             try:
                 await server.page(bytes(12))
             except DFSError as error:
-                if error.advice is Advice.FAIL or not self._settings.allow_missing:
+                is_needed = address in self._settings.awaited or not self._settings.allow_missing
+                if error.advice is Advice.FAIL or is_needed:
                     raise Unavailable(
                         f"the chunk server at {address} does not answer: {error.message}",
                         "start it, or go on without it (--allow-missing) and run the command again when it is back",

@@ -74,6 +74,18 @@ class PutBackTests(ForkCase):
         self.assertEqual((self.names(), self.forks()), (["files/00", *files], []))
         self.finish()
 
+    def test_choice_waits_for_a_silent_disk(self):
+        """It has the only copy of a file of the other side.  Only a dead disk is left out (S85)."""
+        nas = self.two_of_three_put_back()
+        nas.pull(THREE)
+        self.wait(1.0)
+        self.do(self.owner.choose(other_side=False))
+        self.assertRegex(nas.refusals[-1], "the fork is still open: the chunk server at .*:7103 does not answer")
+        nas.mount(THREE)
+        self.wait()
+        self.assertTrue(self.do(self.owner.choose(other_side=False)))
+        self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
+
     def test_same_name_on_both_sides(self):
         """The served file keeps it, although the other is not older (S85)."""
         nas = self.machine(3)
