@@ -131,6 +131,8 @@ class Hunt:
             found = await owner.read_all(client)
         self.violations += owner.ledger.violations(found, owner.on_disk(owner.mounted()))
         await self._check_no_step_back()
+        if owner.ledger.is_whole and (erased := await owner.erased()) and not await owner.problems(ProblemKind.TRASH):
+            self.violations.append(f"{erased} left the trash early, and status does not say so")
         for machine, path, drive in owner.drives():
             if path == machine.metadata and drive.files.exists(f"{ROOT}/{CHUNKS}"):
                 self.violations.append(f"the metadata disk {drive.name} has chunks")
@@ -215,6 +217,7 @@ class Hunt:
             async with owner.client() as client:
                 nodes, seats = await client.operator.nodes(), await client.membership.members()
                 coding = await client.folders.coding()
+            has_trash_yielded = ProblemKind.TRASH in kinds and self.events["disk fills"] and await owner.erased()
             places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
             awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
             nodes = [node for node in nodes if node.name not in awaited]  # these may have the last copies
@@ -227,6 +230,8 @@ class Hunt:
         allowed = frozenset() if owner.ledger.is_whole else REPORTS
         if has_losses:
             allowed |= LOSSES
+        if has_trash_yielded:  # status has to say so for a day
+            allowed |= {ProblemKind.TRASH}
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
         if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:

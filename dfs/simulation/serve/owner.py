@@ -170,6 +170,12 @@ class Owner:
         async with self.client() as client:
             return [info.name async for info in client.list("")]
 
+    async def erased(self) -> list[str]:
+        """The files that were deleted, and that the trash lacks.  Raises DFSError."""
+        async with self.client() as client:
+            kept = {each.info.name async for each in client.trash()}
+        return [name for name, file in self.ledger.files.items() if file.is_deleted and name not in kept]
+
     async def read_all(self, client: Client) -> dict[str, bytes | Exception]:
         found: dict[str, bytes | Exception] = {}
         for name in [info.name async for info in client.list("")]:
