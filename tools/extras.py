@@ -15,6 +15,7 @@ import importlib.util
 import os
 import platform
 import shutil
+import tempfile
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -99,9 +100,13 @@ def install_system() -> None:
     say("installing a small system with debootstrap")
     new, release = SYSTEM.with_suffix(".new"), platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
     shutil.rmtree(new, ignore_errors=True)  # of an install that was cut short
-    # Its mounts end with a namespace of its own, however it ends.
-    debootstrap = ["unshare", "--mount", "--pid", "--kill-child", "debootstrap", "--variant=minbase"]
-    if run([*debootstrap, "--include=systemd,python3", release, str(new)], APT_TIMEOUT):
+    # Its mounts end with a namespace of its own, however it ends.  It is made in memory, because dpkg syncs each file.
+    debootstrap = 'debootstrap --variant=minbase --include=systemd,python3 "$0" "$1"'
+    script = f'mount -t tmpfs -o mode=755 tmpfs "$1" && {debootstrap} && cp -ax "$1" "$2"'
+    with tempfile.TemporaryDirectory() as memory:
+        unshare = ["unshare", "--mount", "--pid", "--kill-child"]
+        is_made = run([*unshare, "sh", "-c", script, release, memory, str(new)], APT_TIMEOUT)
+    if is_made:
         new.rename(SYSTEM)
     else:
         could_not("a small system, which comes by debootstrap,")

@@ -42,12 +42,15 @@ class Imported:
     def users(self, names: Iterable[str]) -> set[str]:
         """These modules, the modules below them, and all that import one of them, directly or not."""
         found: set[str] = set()
-        left = list(names)
+        left, below = list(names), defaultdict[str, list[str]](list)
+        for module in sys.modules:
+            if package := module.rpartition(".")[0]:
+                below[package].append(module)
         while left:
             name = left.pop()
             if name not in found:
                 found.add(name)
-                left += [*self._users[name], *(other for other in sys.modules if other.startswith(name + "."))]
+                left += [*self._users[name], *below[name]]
         return found
 
     def forget(self, files: Iterable[str]) -> None:

@@ -27,7 +27,7 @@ from jobs import Job
 from trials import BUILD, ROOT, Outcome, execute, run_tests
 
 TIMEOUT = 240.0  # seconds, one test, also beside others
-A_JOB = 12
+A_JOB = 36
 """So many bugs are proven by one job."""
 
 
