@@ -87,9 +87,9 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
         if lineage is None and not has_log(disk, f"{folder}/raft") and not disk.exists(f"{folder}/tables/STORE"):
             return NOTHING
         with closing(open_log(disk, f"{folder}/raft")) as log:
+            if not log.last_index:  # either a new member has received nothing, or the log was cut
+                return MemberLineage(lineage, lineage, is_damaged=bool(lineage.index)) if lineage else None
             committed = logged = lineage or Lineage()
-            if lineage and not lineage.index and not log.last_index:  # a new member, which has received nothing
-                return MemberLineage(committed, logged)
             if log.base.index > logged.index:
                 return None
             for entry in entries_after(log, logged.index):
