@@ -268,13 +268,13 @@ async def _keep(machine: Machine, runtime: Runtime, tell: Callable[[str], None],
             if not (await client.monitor.lineage()).open_forks:
                 return "the cluster serves that state already, and no fork is open"
             nodes = [node for node in await client.operator.nodes() if node.state is not NodeState.DEAD]
-        here = {record.name for disk, record in machine.in_use() if disk.is_present}
+        here = {record.name for disk, record in machine.in_use() if disk.is_present and not disk.problem}
         elsewhere, living = (node.address for node in nodes if node.name not in here), {node.address for node in nodes}
         addresses = tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *elsewhere)))
         settings = Settings(machine.key, machine.own_side, addresses, False, True, restore.PATIENCE, True, living)
         report = await Rebuild(runtime, settings, restore.teller(tell)).run()
     except DFSError as error:
-        hint = "run this command again when `dfs status` shows every disk as working or as dead"
+        hint = "mount any disk that is away, or serve without --recover until it counts as dead; then run this again"
         raise CommandFailed(f"the fork is still open: {error.message}", hint) from error
     added, apart = report.verdicts[Verdict.RECOVERED], report.verdicts[Verdict.LOST_AND_FOUND]
     return (

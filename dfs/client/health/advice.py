@@ -366,9 +366,9 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
         merges = "The other side lies on a copy of a disk, so the files that only one side has are not added."
     keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
     if not is_folder:
-        elsewhere = "If a machine that serves nothing has that disk, run `dfs serve --recover` there instead."
-        mount = "If a disk with the later metadata is away, mount it before you choose."
-        return [Advice(mount, elsewhere if len(layout.machines) > 1 else ""), keep]
+        mount = Advice("If a disk with the later metadata is away, mount it before you choose.")
+        elsewhere = Advice("If a machine that serves nothing has that disk, run `dfs serve --recover` there.")
+        return [mount, elsewhere, keep] if len(layout.machines) > 1 else [mount, keep]
     look = "To see first what the other side has, serve it beside this one."
     return [
         keep,

@@ -39,15 +39,15 @@ class ForkCase(ServeCase):
         self.do(self.owner.rename(nas, name))
         return name + RENAMED
 
-    def two_of_three_put_back(self):
+    def two_of_three_put_back(self, third=THREE):
         """They have stored files/02, and the third disk has files/01 and a rename.  It is mounted last."""
-        nas = self.machine(3)
+        nas, two = self.machine(3), [path for path in (ONE, TWO, THREE) if path != third]
         image = self.owner.take_image()
         self.store()
         self.renamed(nas)
-        self.put_back(image, nas, ONE, TWO, mounted=(ONE, TWO))
+        self.put_back(image, nas, *two, mounted=two)
         self.store()
-        nas.mount(THREE)
+        nas.mount(third)
         self.wait()
         return nas
 
@@ -84,6 +84,14 @@ class PutBackTests(ForkCase):
         nas.mount(THREE)
         self.wait()
         self.assertTrue(self.do(self.owner.choose(other_side=False)))
+        self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
+
+    def test_choice_asks_a_full_disk(self):
+        """The file that only this disk has comes back (S85)."""
+        nas = self.two_of_three_put_back()
+        nas.drives[THREE].files.fill(0)
+        self.wait(1.0)
+        self.do(self.owner.choose(other_side=False))
         self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
 
     def test_same_name_on_both_sides(self):
@@ -230,19 +238,23 @@ class PutBackTests(ForkCase):
         self.wait()
         self.assertTrue(self.is_serving())
 
-    def test_log_that_looks_empty(self):
+    def test_log_that_looks_empty(self, path=THREE):
         """The other side's log is cut behind its header, and its lineage is gone.  Its tables are kept (S85)."""
-        nas = self.two_of_three_put_back()
+        nas = self.two_of_three_put_back(path)
         nas.cut_power()
-        files, folder = nas.drives[THREE].files, f"{ROOT}/{SET_ASIDE}"
-        for path in [path for path in paths(files, f"{folder}/raft") if "/log-" in path]:
-            header = peek(files, path)[:SECTOR]
-            remove_file(files, path)
-            write_file(files, path, header)
+        files, folder = nas.drives[path].files, f"{ROOT}/{SET_ASIDE}"
+        for segment in [each for each in paths(files, f"{folder}/raft") if "/log-" in each]:
+            header = peek(files, segment)[:SECTOR]
+            remove_file(files, segment)
+            write_file(files, segment, header)
         self.assertTrue(lineage_file.read_member(files, folder).is_damaged)
         remove_file(files, f"{folder}/{lineage_file.NAME}")
         self.boot(nas, ONE, TWO, THREE)
-        self.assertEqual(self.kept(nas), [THREE])
+        self.assertEqual(self.kept(nas), [path])
+
+    def test_log_of_the_founder_that_looks_empty(self):
+        """The same, although a founder knows its members without any entry (S85)."""
+        self.test_log_that_looks_empty(ONE)
 
     def test_only_a_follower_of_the_founder_is_known(self):
         """It has three members of its own again.  The others reach one that does not lead, and find the rest (S85)."""
