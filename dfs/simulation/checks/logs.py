@@ -13,10 +13,11 @@ from __future__ import annotations
 
 import gc
 import sys
+from collections.abc import Callable
 from types import TracebackType
 from typing import Any
 
-from twisted.logger import ILogObserver, LogLevel, formatEvent, globalLogPublisher
+from twisted.logger import ILogObserver, LogEvent, LogLevel, formatEvent, globalLogPublisher
 from zope.interface import implementer
 
 from dfs.simulation.world.host import World
@@ -28,11 +29,13 @@ class LogCheck:
 
     :ivar failures: one sentence each, with the virtual time and the place where it was raised.
     :ivar expected: the classes of failures that the scenario causes on purpose.
+    :ivar observe: is shown every event.
     """
 
     def __init__(self, world: World, expected: tuple[type[BaseException], ...] = ()) -> None:
         self.failures: list[str] = []
         self.expected = expected
+        self.observe: Callable[[LogEvent], None] = lambda event: None
         self._world = world
         self._is_collecting = False
 
@@ -59,6 +62,7 @@ class LogCheck:
             self._former_hook(unraisable)
 
     def __call__(self, event: Any) -> None:
+        self.observe(event)
         failure = event.get("log_failure")
         if failure is None or (self.expected and failure.check(*self.expected)):
             return

@@ -10,9 +10,11 @@ from contextlib import suppress
 from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.logger import LogEvent
 
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import CHUNKS, disk_of, is_metadata_disk
 from dfs.serve.members import VOTERS
@@ -36,6 +38,9 @@ SETTLE = 400.0
 REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICAS))
 """What may be left of a history that a recovery has given up."""
 
+TRASH_ENDED = "The trash has ended early, for lack of space on the disks."
+"""Status has to say so for a day."""
+
 LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
 """What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
 
@@ -51,6 +56,15 @@ class Hunt:
         self.events: Counter[str] = Counter()
         self.operations: Counter[str] = Counter()
         self.violations: list[str] = []
+        self._has_trash_yielded = False
+
+    def observe(self, event: LogEvent) -> None:
+        """The trash may end early only at a moment when full drives leave too few others for a new file."""
+        if "so the trash ends early" in (event.get("log_format") or ""):
+            full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives()]
+            self._has_trash_yielded = True
+            if not any(full) or full.count(False) >= DEFAULT_COPIES:
+                self.violations.append("the trash ended early, although the drives have room")
 
     async def run(self) -> None:
         owner, dice = self.owner, Dice(self.world.random("machines"))
@@ -217,7 +231,6 @@ class Hunt:
             async with owner.client() as client:
                 nodes, seats = await client.operator.nodes(), await client.membership.members()
                 coding = await client.folders.coding()
-            has_trash_yielded = ProblemKind.TRASH in kinds and self.events["disk fills"] and await owner.erased()
             places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
             awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
             nodes = [node for node in nodes if node.name not in awaited]  # these may have the last copies
@@ -230,12 +243,11 @@ class Hunt:
         allowed = frozenset() if owner.ledger.is_whole else REPORTS
         if has_losses:
             allowed |= LOSSES
-        if has_trash_yielded:  # status has to say so for a day
-            allowed |= {ProblemKind.TRASH}
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
-        if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
-            return " ".join(each.summary for each in problems)
+        problems = [each.summary for each in health.problems if not (each.kind in allowed or each.subject in awaited)]
+        if problems and not (problems == [TRASH_ENDED] and self._has_trash_yielded):
+            return " ".join(problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and ProblemKind.UNREADABLE not in kinds:
@@ -259,6 +271,7 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
     began, world = time.perf_counter(), World(seed, write_trace)
     with LogCheck(world) as logs:
         hunt = Hunt(world, keep)
+        logs.observe = hunt.observe
         try:
             world.run_until(Deferred.fromCoroutine(hunt.run()), 3 * 3600.0)
         except (AssertionError, TimedOut, DFSError) as error:

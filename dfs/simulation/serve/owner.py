@@ -160,6 +160,11 @@ class Owner:
     def mounted(self) -> list[Drive]:
         return [drive for machine, path, drive in self.drives() if machine.is_mounted(path)]
 
+    def data_drives(self) -> list[Drive]:
+        """Those that machines serve now."""
+        served = ((machine, path) for machine in self.machines if machine.state for path in machine.data_paths)
+        return [machine.drives[path] for machine, path in served if machine.is_mounted(path)]
+
     def on_disk(self, drives: Iterable[Drive]) -> set[bytes]:
         """The contents of which these drives have a whole copy."""
         contents = [file.content for file in self.ledger.files.values()]
