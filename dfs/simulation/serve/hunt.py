@@ -56,13 +56,13 @@ class Hunt:
         self.events: Counter[str] = Counter()
         self.operations: Counter[str] = Counter()
         self.violations: list[str] = []
-        self._has_trash_yielded = False
+        self._ended_early = 0  # files of the trash
 
     def observe(self, event: LogEvent) -> None:
         """The trash may end early only at a moment when full drives leave too few others for a new file."""
         if "so the trash ends early" in (event.get("log_format") or ""):
             full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives()]
-            self._has_trash_yielded = True
+            self._ended_early += event["count"]
             if not any(full) or full.count(False) >= DEFAULT_COPIES:
                 self.violations.append("the trash ended early, although the drives have room")
 
@@ -145,8 +145,9 @@ class Hunt:
             found = await owner.read_all(client)
         self.violations += owner.ledger.violations(found, owner.on_disk(owner.mounted()))
         await self._check_no_step_back()
-        if owner.ledger.is_whole and (erased := await owner.erased()) and not await owner.problems(ProblemKind.TRASH):
-            self.violations.append(f"{erased} left the trash early, and status does not say so")
+        erased = await owner.erased() if owner.ledger.is_whole else []
+        if len(erased) > (self._ended_early if erased and await owner.problems(ProblemKind.TRASH) else 0):
+            self.violations.append(f"{erased} left the trash early, and the owner was not told of all")
         for machine, path, drive in owner.drives():
             if path == machine.metadata and drive.files.exists(f"{ROOT}/{CHUNKS}"):
                 self.violations.append(f"the metadata disk {drive.name} has chunks")
@@ -246,7 +247,7 @@ class Hunt:
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
         problems = [each.summary for each in health.problems if not (each.kind in allowed or each.subject in awaited)]
-        if problems and not (problems == [TRASH_ENDED] and self._has_trash_yielded):
+        if problems and not (problems == [TRASH_ENDED] and self._ended_early):
             return " ".join(problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
