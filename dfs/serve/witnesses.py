@@ -47,14 +47,14 @@ def _witnesses(machine: Machine, epoch: int) -> Iterator[Fork | None]:
     yield Fork(machine.memory.position, "")
 
 
-def _is_in_doubt(disk: Disk, name: str, epoch: int, served: Lineage) -> bool:
+def _is_in_doubt(disk: Disk, name: str, served: Lineage) -> bool:
     """Whether its log may hold an acknowledged change that the served state lacks, although nothing proves it.
 
     Either the log ends with a change that it does not know to be committed, and the others may have been put back.  Or
-    it is damaged, and a recovery has gone on without it."""
+    it is damaged, and then the file of its lineage may be older than its tables."""
     if (member := disk.lineages[name]) is None:
         return False
-    return bool(epoch) if member.is_damaged else not contains(served, member.logged)
+    return member.is_damaged or not contains(served, member.logged)
 
 
 async def report(machine: Machine, client: Client, served: LineageReport) -> None:
@@ -64,7 +64,7 @@ async def report(machine: Machine, client: Client, served: LineageReport) -> Non
         for name in disk.lineages.keys() - {METADATA}:
             witness = folder_witness(machine, disk, name, epoch)
             is_contained = witness is not None and contains(served.lineage, witness.lineage)
-            if is_contained and not _is_in_doubt(disk, name, epoch, served.lineage):
+            if is_contained and not _is_in_doubt(disk, name, served.lineage):
                 disk.discard(name)
     for witness in list(filter(None, _witnesses(machine, epoch))):
         if with_witness(served.forks, served.lineage, witness) != served.forks:
@@ -81,7 +81,7 @@ def kept(machine: Machine, served: LineageReport | None) -> list[str]:
             witness = folder_witness(machine, disk, name, machine.notes.epoch)
             is_given_up = witness is None or (served is not None and any(f.settles(witness) for f in served.forks))
             if witness and served and contains(served.lineage, witness.lineage):
-                is_given_up |= _is_in_doubt(disk, name, machine.notes.epoch, served.lineage)
+                is_given_up |= _is_in_doubt(disk, name, served.lineage)
             found += [f"{disk.contents.path}/{name}"] if is_given_up and disk.contents else []
     return found
 
