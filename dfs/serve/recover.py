@@ -267,20 +267,22 @@ async def _keep(machine: Machine, runtime: Runtime, tell: Callable[[str], None],
             await witnesses.report(machine, client, served)
             if not (await client.monitor.lineage()).open_forks:
                 return "the cluster serves that state already, and no fork is open"
-            nodes = [node for node in await client.operator.nodes() if node.state is not NodeState.DEAD]
+            known = await client.operator.nodes()
+        nodes = [node for node in known if node.state is not NodeState.DEAD]
         here = {record.name for disk, record in machine.in_use() if disk.is_present and not disk.problem}
         elsewhere, living = (node.address for node in nodes if node.name not in here), {node.address for node in nodes}
         addresses = tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *elsewhere)))
         settings = Settings(machine.key, machine.own_side, addresses, False, True, restore.PATIENCE, True, living)
         report = await Rebuild(runtime, settings, restore.teller(tell)).run()
     except DFSError as error:
-        hint = "mount any disk that is away, or serve without --recover until it counts as dead; then run this again"
+        hint = "run this again; if a disk is away, first mount it, or serve without --recover until it counts as dead"
         raise CommandFailed(f"the fork is still open: {error.message}", hint) from error
+    absent = [*report.absent, *sorted({node.name for node in known} - {*report.servers})]
     added, apart = report.verdicts[Verdict.RECOVERED], report.verdicts[Verdict.LOST_AND_FOUND]
     return (
         f"the cluster keeps the state that it serves, and the fork has ended. Files of the other side that were added: "
         f"{added} under their names, and {apart} under {LOST}/. Its other changes are left out: renames, deletes, "
-        f"empty files, users and keys, locks, snapshots and settings. {restore.not_asked(report.absent)}"
+        f"empty files, users and keys, locks, snapshots and settings. {restore.not_asked(absent)}"
     ).strip()
 
 

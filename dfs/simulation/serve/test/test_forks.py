@@ -1,5 +1,7 @@
 """Disks that are put back, copied and read elsewhere (S85 to S87)."""
 
+from contextlib import closing
+
 from dfs.metaserver import lineage_file
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster.lineage import has_issued
@@ -19,6 +21,13 @@ from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.ledger import RENAMED
 from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+
+
+def cut_log(files, folder):
+    for segment in [each for each in paths(files, f"{folder}/raft") if "/log-" in each]:
+        header = peek(files, segment)[:SECTOR]
+        remove_file(files, segment)
+        write_file(files, segment, header)
 
 
 class ForkCase(ServeCase):
@@ -85,6 +94,14 @@ class PutBackTests(ForkCase):
         self.wait()
         self.assertTrue(self.do(self.owner.choose(other_side=False)))
         self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
+
+    def test_choice_names_a_dead_disk(self):
+        """The fork ends without it, and the owner hears that (S85)."""
+        nas = self.two_of_three_put_back()
+        nas.pull(THREE)
+        self.wait()
+        self.do(self.owner.choose(other_side=False))
+        self.assertRegex("".join(nas.told), "the fork has ended.* These disks were not asked: nasa-3")
 
     def test_choice_asks_a_full_disk(self):
         """The file that only this disk has comes back (S85)."""
@@ -243,10 +260,7 @@ class PutBackTests(ForkCase):
         nas = self.two_of_three_put_back(path)
         nas.cut_power()
         files, folder = nas.drives[path].files, f"{ROOT}/{SET_ASIDE}"
-        for segment in [each for each in paths(files, f"{folder}/raft") if "/log-" in each]:
-            header = peek(files, segment)[:SECTOR]
-            remove_file(files, segment)
-            write_file(files, segment, header)
+        cut_log(files, folder)
         self.assertTrue(lineage_file.read_member(files, folder).is_damaged)
         remove_file(files, f"{folder}/{lineage_file.NAME}")
         self.boot(nas, ONE, TWO, THREE)
@@ -255,6 +269,24 @@ class PutBackTests(ForkCase):
     def test_log_of_the_founder_that_looks_empty(self):
         """The same, although a founder knows its members without any entry (S85)."""
         self.test_log_that_looks_empty(ONE)
+
+    def test_damaged_log_behind_an_old_lineage(self):
+        """Only its tables have the rename, because the machine was killed before it noted their lineage (S85)."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        name = self.renamed(nas)
+        nas.kill()
+        files, folder = nas.drives[THREE].files, f"{ROOT}/{METADATA}"
+        for path in paths(files, f"{folder}/tables"):  # the kernel writes them back
+            with closing(files.open(path)) as file:
+                file.sync()
+        self.put_back(image, nas, ONE, TWO, mounted=(ONE, TWO))
+        self.store()
+        cut_log(files, folder)
+        nas.mount(THREE)
+        self.wait(6 * DEAD_AFTER)
+        self.assertIn(name, self.owner.held([nas.drives[THREE]]))
+        self.assertEqual(len(self.do(self.owner.problems(ProblemKind.METADATA_SET_ASIDE))), 1)
 
     def test_only_a_follower_of_the_founder_is_known(self):
         """It has three members of its own again.  The others reach one that does not lead, and find the rest (S85)."""
