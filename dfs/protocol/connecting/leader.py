@@ -103,7 +103,10 @@ class Route:
         return self._reader
 
     def learn(self, members: Sequence[str]) -> None:
-        """The leader says that these are all the members."""
+        """The leader says that these are all the members.  Former ones stay as hints, because a leader whose disk was
+        put back names old members, and gives way later."""
+        former = (each for each in self._members if each not in (*members, *self._addresses, *self._hinted))
+        self._hinted = (*self._hinted, *former)[-MAX_HINTS:]
         self._members = tuple(members)[:MAX_HINTS]
 
     def leave(self, address: str) -> None:

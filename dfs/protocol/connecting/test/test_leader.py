@@ -227,6 +227,16 @@ class FindingTests(CallerCase):
         self.assertEqual(self.world.run_until(caller.call(ASK)), Lease(2))
         self.world.run_until(caller.stop())
 
+    def test_former_members_stay_known(self) -> None:
+        """A leader whose disk was put back names old members.  The present ones are still found when it has gone."""
+        route = Route(["given"], 0)
+        route.learn(["given", "second", "third"])
+        route.learn(["given", "old"])
+        self.assertEqual(route.known, ("given", "old", "second", "third"))
+        for number in range(3 * MAX_HINTS):
+            route.learn([f"member-{number}"])
+        self.assertEqual(len(route.known), MAX_HINTS + 2)
+
     def test_status_of_anyone(self) -> None:
         """Whoever answers a status is not taken for the leader."""
         for service in self.services:
