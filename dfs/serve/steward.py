@@ -41,6 +41,9 @@ PATIENCE, LAST_LOOK = 3.0, 0.5
 BALANCE = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
+MOST_UNAPPLIED = 2000
+"""Entries of its log that a learner may still have to apply when it is promoted.  That takes a second or two."""
+
 LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 
 
@@ -61,6 +64,13 @@ class View:
 
 def host_of(address: str) -> str:
     return parse_address(address).host
+
+
+def _still_applying(status: dict[str, Any] | None) -> set[str]:
+    """The members whose tables are far behind.  Raft knows only their logs, but as the leader they would serve nothing
+    until they have applied those."""
+    applied = {each["name"]: each["applied"] or 0 for each in status["meta"]} if status else {}
+    return {name for name, index in applied.items() if index + MOST_UNAPPLIED < max(applied.values())}
 
 
 class Steward:
@@ -318,12 +328,14 @@ class Steward:
         silent = [member.name for member in members.members if not member.alive]
         too_old = self.too_old  # such a member runs, and counts again once it is upgraded
         self._silent_since = {name: now if name in too_old else self._silent_since.get(name, now) for name in silent}
+        applying = _still_applying(self.status)
         seats = [
             plan.Seat(
-                each.name, each.voter, each.caught_up, None if each.alive else now - self._silent_since[each.name]
+                each.name, each.voter, each.caught_up and each.name not in applying,
+                None if each.alive else now - self._silent_since[each.name],
             )
             for each in members.members
-        ]
+        ]  # fmt: skip
         places = {name: _place(node) for name, node in nodes.items()}
         for _, own in machine.in_use():  # a disk that could not register is not one that was forgotten
             if own.has_chunks:

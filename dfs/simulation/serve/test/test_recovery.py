@@ -16,8 +16,9 @@ from dfs.metaserver.server import MetaServer
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
+from dfs.raft.apply import Applier
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import recover, restore, survivors
+from dfs.serve import recover, restore, steward, survivors
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.service import CALM
@@ -132,6 +133,29 @@ class RecoveryTests(ServeCase):
         self.assertNotEqual(record_of(nas.drives[ONE]).name, name)
         (default,) = self.ask(lambda client: client.folders.coding()).policies
         self.assertEqual(default.policy.scheme, Scheme.copies(2))
+
+    def test_learner_applies_before_it_votes(self):
+        """It has the whole log.  As the leader it would serve nothing until its tables have followed (S69)."""
+        nas, apply, held = self.machine(2), Applier.apply, []
+        self.wait(60.0)
+        nas.plug(THREE)
+
+        def slow(applier, entries):
+            is_new = applier is held[0][0] if held else entries[0].index == 1
+            return held.append((applier, entries)) if is_new else apply(applier, entries)
+
+        def voters():
+            return [member.voter for member in self.ask(lambda client: client.membership.members()).members]
+
+        self.patch(steward, "MOST_UNAPPLIED", 5)
+        patch = self.patch(Applier, "apply", slow)
+        self.boot(nas, ONE, TWO, THREE)
+        self.assertEqual(voters(), [True, True, False])
+        patch.restore()
+        for batch in held:
+            apply(*batch)
+        self.wait()
+        self.assertEqual(voters(), [True, True, True])
 
     def test_slow_start_advises_no_recovery(self):
         """Members that convert their tables do not answer for a while, but they are not lost."""
