@@ -253,7 +253,7 @@ class RunnerTests(TreeCase):
         """`make planted` fails if a job dies, though the other jobs have seen their bugs."""
         self.plant()
         self.write("planted/room/zero.patch", PATCH.replace("41", "0"))
-        self.write("tools/planted.py", (ROOT / "tools/planted.py").read_text().replace("A_JOB = 12", "A_JOB = 1"))
+        self.write("tools/planted.py", (ROOT / "tools/planted.py").read_text().replace("A_JOB = 36", "A_JOB = 1"))
         body = "ANSWER or os.kill(os.getppid(), signal.SIGKILL); assert ANSWER == 42"
         self.module("dfs/room/test/test_answer.py", "from dfs.answer import ANSWER", it=body)
         out = self.ends(self.check("planted"), 1, "1 passed, 1 failed, 0 skipped")
