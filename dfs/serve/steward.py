@@ -196,10 +196,12 @@ class Steward:
                 self._hinted[member] = host_of(address)
 
     def _follow_members(self, status: dict[str, Any]) -> None:
-        """A member is where the chunk server of its disk has last registered."""
+        """A member is where the chunk server of its disk has registered with this leader.  An older registration may be
+        of another machine, to which the disk was lent."""
         machine, former = self._machine, self._machine.notes.members
         listed = _addresses(status) if status["leader"] else former
-        hosts = {each["name"]: host_of(each["address"]) for each in status["chunk_servers"] if each["state"] == "alive"}
+        heard = (each for each in status["chunk_servers"] if each["free"] or each["disk"])
+        hosts = {each["name"]: host_of(each["address"]) for each in heard if each["state"] == "alive"}
         members = {}
         for name, address in listed.items():
             registered = hosts.get(disk_of(name)) if status["leader"] else None
