@@ -2,6 +2,7 @@
 
 from contextlib import closing
 
+from dfs.chunkserver.reports.members import Reporters
 from dfs.metaserver import lineage_file
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster.lineage import has_issued
@@ -464,6 +465,21 @@ class LentTests(ForkCase):
         self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
         self.finish()
         self.assertEqual(self.ask(self.owner.read_all)["files/01"], b"on the laptop")
+
+    def test_address_of_the_laptop(self):
+        """The tables still have it for the lent disk.  Another machine does not look for the member there (S86)."""
+        nas, other = self.machine(1), self.machine(1)
+        nas.cut_power()
+        other.cut_power()
+        self.do(self.owner.lend(nas, ONE))
+        self.patch(Reporters, "start", lambda reporters: None)  # so the disk does not register at home yet
+        nas.mount(ONE)
+        nas.start()
+        other.start()
+        noted = set()
+        self.do(self.owner.until(lambda: noted.add(other.state.notes.members.get("nasa-1.m2")), DEAD_AFTER))
+        self.assertEqual(noted, {None, f"{nas.host.ip}:7001"})
+        self.wait()
 
     def test_ids_of_another_recovery(self):
         """They lie among those that ours has skipped, so their files are not taken for ones that have ended (S86)."""
