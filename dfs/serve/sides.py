@@ -24,12 +24,9 @@ from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import contains, have_parted
 from dfs.protocol.messages import GetLineage, LineageReport
 from dfs.raft.survivor import epoch_of
-from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
-from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
-from dfs.serve.members import VOTERS
 from dfs.serve.precedence import Side, held_back, is_ahead, is_behind, lacks, yields
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
@@ -149,7 +146,7 @@ class Sides:
         machine.add_rivals(report.rivals if report else ())
         is_due = not leader and now - self._asked_at >= ASK_INTERVAL
         is_due |= any(now - at < RIVALS_FRESH for at in machine.rivals.values())
-        elsewhere = [*self._recent_members(), *_on_dead_machines(status, machine.host)] if report else []
+        elsewhere = self._recent_members() if report else []
         if machine.rivals or elsewhere:  # a machine that was put back may not know this one
             is_due |= now - self._asked_at >= RIVALS_FRESH
         if not is_ours:  # the notes may be too old to have the address at which that side answered
@@ -256,13 +253,6 @@ class Sides:
                 await machine.remember(machine.notes.epoch, served.lineage)
         if at_once:
             await machine.memory.write()
-
-
-def _on_dead_machines(status: dict[str, Any], own_host: str) -> list[str]:
-    """Where a machine whose disks are all dead would have its members, if it served a state of its own."""
-    disks = [(parse_address(each["address"]).host, each["state"] == "dead") for each in status["chunk_servers"]]
-    hosts = sorted({host for host, _ in disks} - {host for host, is_dead in disks if not is_dead} - {own_host})
-    return [str(Address(host, port)) for host in hosts[:MAX_META_MEMBERS] for port in network.MEMBER_PORTS[:VOTERS]]
 
 
 def _members(machine: Machine) -> list[tuple[Disk, DiskRecord]]:

@@ -400,20 +400,6 @@ class PutBackTests(ForkCase):
         """Old notes lack a member, at whose address the leader of a recovery answers.  The sides meet (S85)."""
         self.assertEqual(run_hunt(8038).violations, ())
 
-    def test_machine_from_before_the_join(self):
-        """It knows of no other, and its member was given up.  The other finds it by the address of its disk (S85)."""
-        founder = self.machine(1)
-        image = self.owner.take_image()
-        other = self.machine(1)
-        name = self.renamed(other)
-        self.owner.put_back(image, founder, [ONE], with_memory=True)
-        self.recover(other)
-        self.boot(other, ONE)
-        self.boot(founder, ONE)
-        self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
-        self.assertEqual(founder.state.notes.epoch, other.state.notes.epoch)
-        self.assertIn(name, self.names())
-
     def test_removed_member_makes_no_majority(self):
         """By its own log it is one of three.  One of the two real members is lost, so a recovery is needed (S85)."""
         nas = self.machine(2, has_ssd=True)
