@@ -48,6 +48,7 @@ CONNECT_TIMEOUT = 2.0
 FIRST_WAIT = 0.25
 """Seconds until somebody else is tried beside a node that does not answer; twice as long when its turn comes again."""
 MAX_HINTS = 16  # addresses learned from hints
+FORMER_AFTER = 24  # tries without any word of a leader, after which former members are asked too
 MAX_REDIRECTS = 3  # hints followed at once, one after the other; then with a delay
 LEARN_INTERVAL = 5.0  # between questions who the members are, while there is something else to ask
 
@@ -69,7 +70,8 @@ class Route:
         self._addresses = tuple(addresses)
         self._members: tuple[str, ...] = ()
         self._hinted: tuple[str, ...] = ()
-        self._turn = first
+        self._former: tuple[str, ...] = ()
+        self._turn = self._led_at = first  # the second is the turn at which a leader was last known
         self._reader = ""
         self._reader_failed = False
 
@@ -81,8 +83,9 @@ class Route:
     def next_address(self) -> str:
         """The leader's, else the next in turn."""
         if self.leader:
+            self._led_at = self._turn
             return self.leader
-        known = self.known
+        known = self.known + (self._former if self._turn - self._led_at >= FORMER_AFTER else ())
         if not known:
             raise BadRequest("no address of a metadata server was given", hint="name one with --meta or DFS_META")
         self._turn += 1
@@ -103,10 +106,9 @@ class Route:
         return self._reader
 
     def learn(self, members: Sequence[str]) -> None:
-        """The leader says that these are all the members.  Former ones stay as hints, because a leader whose disk was
-        put back names old members, and gives way later."""
-        former = (each for each in self._members if each not in (*members, *self._addresses, *self._hinted))
-        self._hinted = (*self._hinted, *former)[-MAX_HINTS:]
+        """The leader says that these are all the members.  Former ones stay as a last resort, because a leader whose
+        disk was put back names old members, and gives way later."""
+        self._former = tuple(each for each in (*self._former, *self._members) if each not in members)[-MAX_HINTS:]
         self._members = tuple(members)[:MAX_HINTS]
 
     def leave(self, address: str) -> None:

@@ -10,7 +10,7 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.connecting.leader import LEARN_INTERVAL, MAX_HINTS, Attempts, LeaderCaller, Route
+from dfs.protocol.connecting.leader import FORMER_AFTER, LEARN_INTERVAL, MAX_HINTS, Attempts, LeaderCaller, Route
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.errors import (
     BadRequest,
@@ -232,10 +232,11 @@ class FindingTests(CallerCase):
         route = Route(["given"], 0)
         route.learn(["given", "second", "third"])
         route.learn(["given", "old"])
-        self.assertEqual(route.known, ("given", "old", "second", "third"))
+        self.assertEqual({route.next_address() for _ in range(FORMER_AFTER)}, {"given", "old"})
+        self.assertEqual({route.next_address() for _ in range(4)}, {"given", "old", "second", "third"})
         for number in range(3 * MAX_HINTS):
             route.learn([f"member-{number}"])
-        self.assertEqual(len(route.known), MAX_HINTS + 2)
+        self.assertEqual(len({route.next_address() for _ in range(3 * MAX_HINTS)}), MAX_HINTS + 2)
 
     def test_status_of_anyone(self) -> None:
         """Whoever answers a status is not taken for the leader."""
