@@ -70,7 +70,8 @@ def _still_applying(status: dict[str, Any] | None) -> set[str]:
     """The members whose tables are far behind.  Raft knows only their logs, but as the leader they would serve nothing
     until they have applied those."""
     applied = {each["name"]: each["applied"] or 0 for each in status["meta"]} if status else {}
-    return {name for name, index in applied.items() if index + MOST_UNAPPLIED < max(applied.values())}
+    goal = applied.get(status["leader"], 0) if status else 0
+    return {name for name, index in applied.items() if index + MOST_UNAPPLIED < goal}
 
 
 class Steward:
