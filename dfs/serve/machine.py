@@ -510,13 +510,15 @@ class Machine:
 
     def _awaits_its_name(self, disk: Disk) -> bool:
         """A new disk is written after another one has noted its name, which could otherwise be given twice.  Full disks
-        cannot note it, and must not stand in the way."""
+        and those with a member of another side cannot note it, and must not stand in the way."""
         if disk.record is None or disk.saved is not None or not (disk.contents and disk.contents.is_empty):
             return False
         others = [(other, other.saved) for other, _ in self.in_use() if other.saved is not None]
         name = disk.record.name
         return bool(others) and not any(
-            name in saved.notes.disks or (other.is_present and other.problem) for other, saved in others
+            name in saved.notes.disks
+            or (other.is_present and (other.problem or (saved.member and not self.is_of_our_side(saved))))
+            for other, saved in others
         )
 
     def tell_complaints(self) -> None:

@@ -400,6 +400,15 @@ class PutBackTests(ForkCase):
         """Old notes lack a member, at whose address the leader of a recovery answers.  The sides meet (S85)."""
         self.assertEqual(run_hunt(8038).violations, ())
 
+    def test_new_disk_beside_members_of_the_old_side(self):
+        """No other disk of its machine can note its name before those members are replaced (S85)."""
+        first, second = self.machine(1), self.machine(1)
+        second.cut_power()
+        self.recover(first)
+        second.plug()
+        self.boot(second, ONE, TWO)
+        self.assertIsNotNone(record_of(second.drives[TWO]))
+
     def test_removed_member_makes_no_majority(self):
         """By its own log it is one of three.  One of the two real members is lost, so a recovery is needed (S85)."""
         nas = self.machine(2, has_ssd=True)
