@@ -38,9 +38,6 @@ SETTLE = 400.0
 REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICAS))
 """What may be left of a history that a recovery has given up."""
 
-TRASH_ENDED = "The trash has ended early, for lack of space on the disks."
-"""Status has to say so for a day."""
-
 LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
 """What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
 
@@ -246,9 +243,8 @@ class Hunt:
             allowed |= LOSSES
         if any(machine.host.wall_offset for machine in owner.machines):
             allowed |= {ProblemKind.CLOCK}
-        problems = [each.summary for each in health.problems if not (each.kind in allowed or each.subject in awaited)]
-        if problems and not (problems == [TRASH_ENDED] and self._ended_early):
-            return " ".join(problems)
+        if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
+            return " ".join(each.summary for each in problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and ProblemKind.UNREADABLE not in kinds:
