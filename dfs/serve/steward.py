@@ -42,7 +42,7 @@ BALANCE = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
 MOST_UNAPPLIED = 2000
-"""Entries of its log that a learner may still have to apply when it is promoted.  That takes a second or two."""
+"""Entries of its log that a learner may still have to apply when it is promoted."""
 
 LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 
