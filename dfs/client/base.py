@@ -155,7 +155,8 @@ class BaseClient:
         try:
             await context.log_in()
             status = await self.status()
-            await context.search.follow(context.runtime, status)
+            if context.search.was_saved:
+                await context.runtime.threads.run(logins.follow, status)
         except Exception:
             await self.close()
             raise

@@ -14,9 +14,10 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.client.errors import LocalFileError
+from dfs.protocol.messages import Status
 from dfs.protocol.security.logins import Login as Login
 from dfs.runtime.errors import SettingError
-from dfs.runtime.local_cluster import DEFAULT_FOLDER
+from dfs.runtime.local_cluster import DEFAULT_FOLDER, disk_of
 from dfs.runtime.settings import text_of
 
 ADMIN_FILE = "admin.login"
@@ -96,11 +97,16 @@ def make_default(login: Login) -> None:
     os.symlink(os.path.basename(path_of(login.cluster)), link)
 
 
-def move(login: Login, addresses: tuple[str, ...]) -> None:
-    """Give a saved login other addresses. If that fails, the former ones still serve."""
+def follow(status: Status) -> None:
+    """The members of `dfs serve` move by themselves, so the login that is saved for their cluster follows them.
+
+    One that names none of their addresses stays as it is: it may hold host names, or the ends of tunnels.  If it cannot
+    be written, its former addresses still serve."""
+    members = tuple(member.address for member in status.members if member.address and disk_of(member.name))
     with suppress(LocalFileError, SettingError):
-        if read(path_of(login.cluster)) == login:
-            write(evolve(login, meta=addresses))
+        login = read(path_of(status.cluster_id)) if status.leader else None
+        if login and set(members) != set(login.meta) and not set(members).isdisjoint(login.meta):
+            write(evolve(login, meta=members))
 
 
 def path_of(cluster: bytes) -> str:

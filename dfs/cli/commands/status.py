@@ -14,8 +14,9 @@ from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
+from dfs.client import logins
 from dfs.client.admin.monitor import gather_facts
-from dfs.client.admin.status import disk_state, look
+from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem, Tone
 from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, is_mended_with, needs_owner
@@ -290,6 +291,7 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
         if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
             raise Unavailable(error.message, _why_silent(options.dir)) from error
         raise
+    await runtime.threads.run(logins.follow, best_view(seen.views))
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
     health, document = judge(facts), seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]

@@ -8,11 +8,10 @@ from dfs.client import logins
 from dfs.client.concurrency import cancellable
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import GetAccess, Status
+from dfs.protocol.messages import GetAccess
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.logins import Login
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of
 
 
 def with_login(identity: Identity, login: Login | None) -> Identity:
@@ -50,16 +49,6 @@ class LoginSearch:
             login = await runtime.threads.run(logins.find, cluster, caller.addresses)
         self.login, self.is_over, self.was_saved = login, True, login is not None
         caller.identity = with_login(caller.identity, login)
-
-    async def follow(self, runtime: Runtime, status: Status) -> None:
-        """The members of `dfs serve` move by themselves, so a saved login follows them.
-
-        One that names none of their addresses stays as it is: it may hold host names, or the ends of tunnels."""
-        if not self.was_saved or self.login is None or status.leader is None:
-            return
-        members = tuple(member.address for member in status.members if member.address and disk_of(member.name))
-        if set(members) != set(self.login.meta) and not set(members).isdisjoint(self.login.meta):
-            await runtime.threads.run(logins.move, self.login, members)
 
     async def _cluster(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> bytes:
         self.probe = probe = LeaderCaller(runtime, caller.identity, caller.addresses)

@@ -124,6 +124,8 @@ class MoreTests(TrafficCase):
         anna = self.document("user", "add", "anna", "--allow", "traffic/:all")["login"]
         anna_home = {"XDG_CONFIG_HOME": os.path.join(self.folder, "anna")}
         self.assertEqual(self.run_dfs("login", data=anna.encode(), **anna_home).returncode, 0)
+        watcher_home = {"XDG_CONFIG_HOME": os.path.join(self.folder, "watcher")}
+        self.assertEqual(self.run_dfs("login", data=anna.encode(), **watcher_home).returncode, 0)
         line = self.dfs("invite").strip()
         self.serve(2, self.disks("b1", "b2"), "--join", line)
         again = self.run_dfs("serve", "--address", self.address(3), "--join", line, *self.disks("c1"))
@@ -132,10 +134,12 @@ class MoreTests(TrafficCase):
         self.until(lambda: self.seats() == ["m1-1", "m2-1", "m3-1"], "a member on each machine")
         self.until(lambda: self.document("whatif", "--lose", "m1")["files_lost"] == 0, "spread copies")
         self.assertEqual(self.run_dfs("ls", "traffic/", **anna_home).returncode, 0)
+        self.assertEqual(self.run_dfs("status", **watcher_home).returncode, 0)
 
         self.power_off(first)
         self.assert_whole(traffic, 2)
-        self.assertEqual(self.run_dfs("ls", "traffic/", **anna_home).returncode, 0)
+        for home in (anna_home, watcher_home):  # each login has followed the members
+            self.assertEqual(self.run_dfs("ls", "traffic/", **home).returncode, 0)
 
         first = self.serve(4, self.disks("a1", "a2", "a3"))
         self.dir = self.disks("b1")[0]
