@@ -14,7 +14,7 @@ A leader that finds retired pieces which it did not retire itself begins with st
 begun while another one lacks a piece that it could get.
 
 Only a chunk that cannot be read at all comes before repair.  If enough pieces of another scheme are recorded, they are
-proven and adopted as they are.
+proven and adopted as they are.  Retired pieces that were not deleted yet are first served again, under new numbers.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ async def _settle_doubts(leader: Leader) -> None:
         key, _ = state.doubtful.popitem(last=False)
         if (chunk := await leader.services.database.look(conversions.pieces, *key)) is None:
             continue
-        if conversion.substitute(chunk, views):
+        if conversion.substitute(chunk, views) or conversion.restorable(chunk, views):
             state.hurry(key)
         elif conversion.has_leftovers(chunk, leader.may_delete):
             state.offer(key)
@@ -297,7 +297,10 @@ class Conversion:
 
     async def run(self) -> None:
         for tries_left in reversed(range(TRIES + 1)):
-            if (chunk := await self._read()) is None:
+            chunk = await self._read()
+            if chunk is not None and await self._restore(chunk):
+                chunk = await self._read()
+            if chunk is None:
                 return
             if found := conversion.substitute(chunk, _nodes(self._leader).views):
                 await self._adopt(chunk, *found)
@@ -377,6 +380,16 @@ class Conversion:
             self.has_converted = True
             leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, f"converted to {goal.scheme}")
         await self._remove_retired(goal.scheme, pieces)
+
+    async def _restore(self, chunk: Pieces) -> bool:
+        """Have the retired pieces of an unreadable chunk served again.  Returns whether there were any."""
+        orders = []
+        for index, node in conversion.restorable(chunk, _nodes(self._leader).views):
+            piece = chunk.by_index[index].record
+            job = make_job(0, JobKind.RESTORE, chunk.file_id, index, piece.generation, piece.length, piece.sha256)
+            orders.append(self._order(node, job))
+        await DeferredList(orders)
+        return bool(orders)
 
     async def _adopt(self, chunk: Pieces, scheme: Scheme, pieces: Sequence[PlacedPiece]) -> None:
         """Prove pieces that are not a whole scheme, and put it into force.  A later review finds what is left to do."""

@@ -130,6 +130,12 @@ def retired(chunk: Pieces) -> list[tuple[int, int, RetiredRecord]]:
     return [(index, node, record) for index, piece in others for node, record in piece.retired.items()]
 
 
+def restorable(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
+    """For a chunk that cannot be read: (index, node) of the retired pieces that living nodes may still have."""
+    held = ((index, node) for index, node, _ in retired(chunk) if chunk.by_index[index].record.committed)
+    return [] if is_readable(chunk, views) else by_health(held, views)
+
+
 def has_leftovers(chunk: Pieces, may_delete: Callable[[int], bool]) -> bool:
     """Whether pieces of another scheme are recorded, or could be deleted now."""
     kept = chunk.scheme.indexes(chunk.index)

@@ -62,6 +62,29 @@ async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env:
     check(not await findings(env), "fsck finds fault with the recovered file")
 
 
+async def replaced_copy_returns(env: Environment) -> None:
+    """A disk with a copy is away during a conversion, so that copy is retired but not deleted.  It returns
+    when too few of the new shards are left."""
+    await env.put("d/one", 70_001)
+    await converted(env, "3")
+    stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
+    away = _held(stores)[0][0]
+    env.cluster.chunks[away].kill()
+    del stores[away]
+    await env.client.files.folders.set_redundancy("d", "2+2")
+    await env.until(lambda: schemes(env) == {"2+2"} and len(_held(stores)) == 4, 120.0, "only the shards are left")
+    for name, _ in _held(stores)[:3]:
+        env.cluster.chunks[name].kill()
+    await env.sleep(12.0)
+    env.cluster.chunks[away].start()
+    await env.sleep(5.0)
+    found = await outcome(env.cluster.client().download("d/one"))
+    check(found == env.stored["d/one"], f"the file is not readable: {found!r:.200}")
+    env.cluster.start()
+    await converted(env, timeout=240.0)
+    check(schemes(env) == {"2+2"} and not await findings(env), "the file is not coded again")
+
+
 async def with_little_room(env: Environment) -> None:
     """Copies have filled the disks until uploads are refused.  Coding gets through all the same, but going back to
     copies is refused."""
@@ -256,6 +279,7 @@ SCENARIOS = (
     Scenario("S67", "the leader dies at each step", partial(killed_at_each_step, the_leader), SIX),
     Scenario("S67", "the coder dies at each step", partial(killed_at_each_step, coding_servers), SIX),
     Scenario("S67", "everything dies at each step", partial(killed_at_each_step, everything), SIX),
+    Scenario("S63", "a replaced copy returns", replaced_copy_returns, SIX),
     Scenario("S65", "coding is forgotten", partial(log_entries_are_lost, "3", "4+2", True), SIX),
     Scenario("S65", "the way back is forgotten", partial(log_entries_are_lost, "4+2", "3", False), SIX),
     Scenario("S65", "a change of scheme is forgotten", partial(log_entries_are_lost, "2+2", "4+2", False), SIX),
