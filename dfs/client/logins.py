@@ -12,6 +12,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from attrs import evolve
+from twisted.internet.abstract import isIPAddress
 
 from dfs.client.errors import LocalFileError
 from dfs.protocol.messages import Status
@@ -100,13 +101,19 @@ def make_default(login: Login) -> None:
 def follow(status: Status) -> None:
     """The members of `dfs serve` move by themselves, so the login that is saved for their cluster follows them.
 
-    One that names none of their addresses stays as it is: it may hold host names, or the ends of tunnels.  If it cannot
-    be written, its former addresses still serve."""
+    Host names stay.  A login that names none of the members' addresses stays as it is: it may hold the ends of tunnels.
+    If it cannot be written, its former addresses still serve."""
     members = tuple(member.address for member in status.members if member.address and disk_of(member.name))
-    with suppress(LocalFileError, SettingError):
-        login = read(path_of(status.cluster_id)) if status.leader else None
-        if login and set(members) != set(login.meta) and not set(members).isdisjoint(login.meta):
-            write(evolve(login, meta=members))
+    with suppress(LocalFileError, SettingError, OSError):
+        login = read(path := path_of(status.cluster_id)) if status.leader else None
+        if login and not set(members).isdisjoint(login.meta) and os.stat(path).st_uid == os.geteuid():  # not with sudo
+            meta = tuple(dict.fromkeys((*members, *filter(_is_name, login.meta))))
+            if set(meta) != set(login.meta):
+                write(evolve(login, meta=meta))
+
+
+def _is_name(address: str) -> bool:
+    return not (address.startswith("[") or isIPAddress(address.rpartition(":")[0]))
 
 
 def path_of(cluster: bytes) -> str:
@@ -137,10 +144,11 @@ def write(login: Login, path: str = "") -> None:
     path = path or path_of(login.cluster)
     try:
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-        with tempfile.NamedTemporaryFile("w", dir=os.path.dirname(path), delete=False) as file:
-            print(login.line(), file=file, flush=True)
-            os.fsync(file.fileno())
-        os.replace(file.name, path)
+        with tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as folder:
+            with tempfile.NamedTemporaryFile("w", dir=folder, delete=False) as file:
+                print(login.line(), file=file, flush=True)
+                os.fsync(file.fileno())
+            os.replace(file.name, path)
     except OSError as error:
         hint = "set XDG_CONFIG_HOME to a folder of yours, or give the login in DFS_LOGIN"
         raise LocalFileError(f"cannot save the login in {path}: {error.strerror}", hint) from error

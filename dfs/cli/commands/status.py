@@ -291,7 +291,8 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
         if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
             raise Unavailable(error.message, _why_silent(options.dir)) from error
         raise
-    await runtime.threads.run(logins.follow, best_view(seen.views))
+    if seen.leader:
+        await runtime.threads.run(logins.follow, best_view(seen.views))
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
     health, document = judge(facts), seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import logins
 from dfs.client.admin.users import parse_rule, show_rule
-from dfs.client.errors import BadName
+from dfs.client.errors import BadName, LocalFileError
 from dfs.client.logins import Login
 from dfs.runtime.errors import SettingError
 
@@ -52,6 +53,19 @@ class LoginTests(SynchronousTestCase):
         self.assertEqual(logins.find(other.cluster, ["meta:7001"]), other)
         self.assertEqual(logins.find(b"e" * 16, ["meta:7001"]), ANN)
         self.assertIsNone(logins.find(b"e" * 16, ["elsewhere:7001"]))
+
+    def test_follow(self):
+        """The addresses of former members go, and host names stay."""
+        logins.write(evolve(ANN, meta=("10.0.0.1:7001", "10.0.0.1:7002", "nas:7001")))
+        members = [SimpleNamespace(name=f"m{host}-1.m1", address=f"10.0.0.{host}:7001") for host in (1, 2)]
+        logins.follow(SimpleNamespace(cluster_id=ANN.cluster, leader="m1-1.m1", members=members))
+        self.assertEqual(logins.find(ANN.cluster, ()).meta, ("10.0.0.1:7001", "10.0.0.2:7001", "nas:7001"))
+
+    def test_failed_write(self):
+        """It leaves no file behind."""
+        os.makedirs(path := logins.path_of(ANN.cluster))
+        self.assertRaises(LocalFileError, logins.write, ANN)
+        self.assertEqual(os.listdir(os.path.dirname(path)), [os.path.basename(path)])
 
     def test_rules(self):
         """A prefix may have colons; what would match nothing that was meant is refused."""
