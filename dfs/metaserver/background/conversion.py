@@ -94,6 +94,7 @@ async def round(leader: Leader) -> bool:
         state.has_policies = bool(await leader.policies(1)) or bool(state.has_policies)
     if state.running:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
+    state.restore_again_if_due(services.seconds())
     state.begin_review_if_due(services.seconds())
     has_files = state.review or state.new_files or state.moved or state.converted
     if not (has_files or state.waiting or state.doubtful or state.urgent) or not leader.has_inventories():
@@ -388,6 +389,7 @@ class Conversion:
             piece = chunk.by_index[index].record
             job = make_job(0, JobKind.RESTORE, chunk.file_id, index, piece.generation, piece.length, piece.sha256)
             orders.append(self._order(node, job))
+            self._state.restoring(self._key)
         await DeferredList(orders)
         return bool(orders)
 

@@ -13,6 +13,7 @@ from dfs.protocol.messages import JobResult
 
 MAX_WAITING = 20_000  # chunks, and as many new files; a later review finds the others
 DELAY = 10.0  # seconds for which a new file is left alone, because many are deleted at once
+RESTORE_AGAIN = 60.0  # seconds; a disk that was full may have room by then
 REVIEW_EVERY = 3600.0  # seconds, while files may be marked
 SOONEST, LATEST = 2.0, 600.0  # seconds until the next review while something is left; doubled each time
 REST = 10.0  # the pause before it is at least so many times as long as the reads of the last one took
@@ -56,6 +57,7 @@ class Conversions:
     """:ivar waiting, running: chunks, with the bytes that are to be converted.
     :ivar doubtful: chunks that may be unreadable although pieces of another scheme could give them.
     :ivar urgent: those for which that is so.  They come first, even before repair.
+    :ivar unrestored: unreadable chunks whose retired pieces were asked for.  They are doubted again after a while.
     :ivar exposed: chunks that survive fewer lost disks than they will after their conversion.
     :ivar moved: files whose bytes may follow other folders than before.
     :ivar new_files: when each is due.
@@ -74,6 +76,7 @@ class Conversions:
     running: dict[Key, int] = field(factory=dict)
     doubtful: OrderedDict[Key, None] = field(factory=OrderedDict)
     urgent: OrderedDict[Key, None] = field(factory=OrderedDict)
+    unrestored: set[Key] = field(factory=set)
     exposed: set[Key] = field(factory=set)
     moved: OrderedDict[int, None] = field(factory=OrderedDict)
     new_files: OrderedDict[int, float] = field(factory=OrderedDict)
@@ -88,6 +91,7 @@ class Conversions:
     is_incomplete: bool = False
     is_looking: bool = False
     _has_missed_files: bool = True
+    _restore_at: float = 0.0
     _reviewed: float = float("-inf")
     _rest: float = SOONEST
     _jobs: dict[int, tuple[int, float, Deferred[JobResult | None]]] = field(factory=dict)
@@ -113,6 +117,17 @@ class Conversions:
             self.is_incomplete = True
         elif key not in self.running:
             self.doubtful[key] = None
+
+    def restoring(self, key: Key) -> None:
+        if len(self.unrestored) < MAX_WAITING:
+            self.unrestored.add(key)
+
+    def restore_again_if_due(self, now: float) -> None:
+        if now >= self._restore_at:
+            self._restore_at = now + RESTORE_AGAIN
+            for key in sorted(self.unrestored - self.running.keys()):
+                self.unrestored.remove(key)
+                self.doubt(key)
 
     def hurry(self, key: Key) -> None:
         if key not in self.running and len(self.urgent) < MAX_WAITING:

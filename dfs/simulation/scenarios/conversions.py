@@ -64,7 +64,7 @@ async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env:
 
 async def replaced_copy_returns(env: Environment) -> None:
     """A disk with a copy is away during a conversion, so that copy is retired but not deleted.  It returns
-    when too few of the new shards are left."""
+    when too few of the new shards are left, and is full at first."""
     await env.put("d/one", 70_001)
     await converted(env, "3")
     stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
@@ -76,8 +76,11 @@ async def replaced_copy_returns(env: Environment) -> None:
     for name, _ in _held(stores)[:3]:
         env.cluster.chunks[name].kill()
     await env.sleep(12.0)
-    env.cluster.chunks[away].start()
+    (node := env.cluster.chunks[away]).host.disk.fill(20_000)
+    node.start()
     await env.sleep(5.0)
+    node.host.disk.fill(node.host.disk.capacity // 2)
+    await env.sleep(65.0)
     found = await outcome(env.cluster.client().download("d/one"))
     check(found == env.stored["d/one"], f"the file is not readable: {found!r:.200}")
     env.cluster.start()

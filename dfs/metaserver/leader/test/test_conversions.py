@@ -33,3 +33,15 @@ class CountingTests(SynchronousTestCase):
             self.state.file_stored(file_id, 0.0)
         self.state.new_files.clear()
         self.assert_counts_until_reviewed()
+
+
+class RestoringTests(SynchronousTestCase):
+    def test_is_tried_again(self):
+        """A chunk whose retired pieces were asked for is doubted again, but not at once."""
+        state = Conversions(1)
+        state.restore_again_if_due(0.0)
+        state.restoring((7, 0))
+        state.restore_again_if_due(1.0)
+        self.assertFalse(state.doubtful)
+        state.restore_again_if_due(conversions.RESTORE_AGAIN)
+        self.assertEqual((list(state.doubtful), state.unrestored), ([(7, 0)], set()))
