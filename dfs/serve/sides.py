@@ -147,7 +147,7 @@ class Sides:
         is_due = not leader and now - self._asked_at >= ASK_INTERVAL
         is_due |= any(now - at < RIVALS_FRESH for at in machine.rivals.values())
         elsewhere = self._recent_members() if report else []
-        if machine.rivals or elsewhere:  # a machine that was put back may not know this one
+        if machine.rivals or elsewhere or machine.options.hints:  # a machine that was put back may not know this one
             is_due |= now - self._asked_at >= RIVALS_FRESH
         if not is_ours:  # the notes may be too old to have the address at which that side answered
             elsewhere = [each["address"] for each in status["meta"] if each["address"]]

@@ -36,6 +36,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.metadata_disk import MetadataDisks, host_of_member
 from dfs.serve.servers import Servers
 from dfs.serve.sides import Sides
+from dfs.serve.strays import Strays
 
 PATIENCE, LAST_LOOK = 3.0, 0.5
 BALANCE = 50
@@ -98,6 +99,7 @@ class Steward:
         self._led_at = runtime.reactor.seconds()
         self._has_grown = False
         self.sides = Sides(machine, servers, runtime, dead_after)
+        self._strays = Strays(machine, runtime)
         self._backups = BackupSchedule(runtime, tell)
         self._metadata = MetadataDisks(machine, runtime.reactor.seconds, dead_after, tell)
 
@@ -246,7 +248,7 @@ class Steward:
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
         kept, twins = witnesses.kept(machine, served), witnesses.kept_twins(machine, served)
         report = labels.report(machine, self._metadata.too_small, kept, twins, self._servers.shortage)
-        await client.monitor.report_disks(report)
+        await client.monitor.report_disks(evolve(report, stray=await self._strays.find(nodes)))
         is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:

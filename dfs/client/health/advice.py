@@ -445,6 +445,11 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     is_served = layout.starter is Starter.SERVE
     if kind is ProblemKind.FORKED:
         return choose_side(subject, layout, leader)
+    if kind is ProblemKind.SPLIT_BRAIN:
+        address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
+        text = f"If that machine was restored from an old snapshot, start `dfs serve` there with `--meta {address}`."
+        reason = "Until then its clients see other files. Do not do that if the state here is that of an old disk."
+        return [Advice(text, reason)]
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),

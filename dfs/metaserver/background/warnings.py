@@ -78,6 +78,14 @@ def _shortages(leader: Leader) -> dict[str, str]:
     return {report.host: report.shortage for report in _reports(leader) if report.shortage}
 
 
+def _strays(leader: Leader) -> dict[str, str]:
+    return {
+        report.stray: f"{report.stray} serves another state of this cluster, and knows no disk of {report.host}"
+        for report in _reports(leader)
+        if report.stray
+    }
+
+
 def _unused(leader: Leader, is_set_aside: bool = False, is_exposed: bool = False) -> dict[str, str]:
     reported = ((report.host, each) for report in _reports(leader) for each in report.unused)
     wanted = (pair for pair in reported if (pair[1].is_set_aside, pair[1].is_exposed) == (is_set_aside, is_exposed))
@@ -93,5 +101,6 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
     ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
     ProblemKind.MEMORY: _shortages,
+    ProblemKind.SPLIT_BRAIN: _strays,
 }
 """Each gives the sentences of its kind of alarm, by subject."""

@@ -43,6 +43,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none; releases before 0.5.0 raise it in the place of FORKED
     FORKED = "forked"  # the witness of the other side: HOST:PATH, a server, or none; of a problem, none
+    SPLIT_BRAIN = "split-brain"  # the host that serves by itself
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
     READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
     CLOCK = "clock"  # none
@@ -118,13 +119,15 @@ def nothing_mounted(path: str) -> str:
 class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
     its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet.
-    ``shortage`` says that the kernel has lately killed a server there for lack of memory."""
+    ``shortage`` says that the kernel has lately killed a server there for lack of memory.  ``stray`` is the host of
+    a machine that seems dead, but serves a state of its own."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     absent: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
     shortage: Annotated[Sentence, Since(7)] = ""
+    stray: Annotated[Address, Since(7)] = ""
 
 
 @record

@@ -188,6 +188,8 @@ class Hunt:
                 await owner.rebuild()
             elif complaint == UNKNOWN:
                 return
+            elif not owner.ledger.is_whole and now - begun > 2 * RIVALS_FRESH:
+                self.operations["split brain"] += await owner.reunite()
             await self._watch(5.0)
 
     async def _recover(self) -> None:

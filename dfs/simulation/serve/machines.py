@@ -27,6 +27,7 @@ class ServedMachine:
     :ivar metadata: that one of the paths which is named with --metadata, or "".
     :ivar leaves_out: a start does not name that path at all.
     :ivar peers: the hosts of --peers, who share the ``secret``.
+    :ivar hints: the addresses of --meta.
     :ivar state: of the latest start, while it runs.
     :ivar told: all that `dfs serve` has said here.
     :ivar refusals: the messages with which it has ended.
@@ -41,6 +42,7 @@ class ServedMachine:
         self.drives: dict[str, Drive] = {}
         self.metadata, self.leaves_out = "", False
         self.peers: tuple[str, ...] = ()
+        self.hints: tuple[str, ...] = ()
         self.secret = b"of the peers"
         self.state: Machine | None = None
         self.is_announced = False
@@ -90,7 +92,9 @@ class ServedMachine:
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
         metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
         paths = tuple(self.data_paths)
-        options = ServeOptions(paths, name=self.name, store="memory", metadata=metadata, peers=self.peers, base=base)
+        options = ServeOptions(
+            paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
+        )
         self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]

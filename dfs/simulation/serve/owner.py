@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from string import ascii_lowercase
@@ -106,6 +107,19 @@ class Owner:
     async def problems(self, kind: ProblemKind) -> list[Problem]:
         health = await self.health()
         return [problem for problem in health.problems if problem.kind is kind] if health else []
+
+    async def reunite(self) -> bool:
+        """Follow the advice for a split brain, if any machine shows one.  Returns whether a machine was started."""
+        for machine in self.machines if len(self.machines) > 1 else ():
+            health = await self.health(machine) if machine.state else None
+            for problem in health.problems if health else ():
+                if problem.kind is ProblemKind.SPLIT_BRAIN:
+                    (stray,) = (each for each in self.machines if each.host.ip == problem.subject)
+                    if (hints := tuple(re.findall(r"--meta (\S+)`", problem.advice[0].text))) != stray.hints:
+                        stray.hints = hints
+                        stray.start()
+                        return True
+        return False
 
     # ---- files
 

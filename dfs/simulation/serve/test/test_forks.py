@@ -20,6 +20,7 @@ from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import run_hunt
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.ledger import RENAMED
+from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
@@ -408,6 +409,37 @@ class PutBackTests(ForkCase):
         second.plug()
         self.boot(second, ONE, TWO)
         self.assertIsNotNone(record_of(second.drives[TWO]))
+
+    def test_machine_from_before_the_join(self):
+        """It knows of no other, and its member was given up.  The other tells the owner, whose step ends it (S85)."""
+        founder = self.machine(1)
+        image = self.owner.take_image()
+        other = self.machine(1)
+        name = self.renamed(other)
+        self.owner.put_back(image, founder, [ONE], with_memory=True)
+        self.recover(other)
+        self.boot(other, ONE)
+        self.boot(founder, ONE)
+        self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
+        self.assertNotEqual(founder.state.notes.epoch, other.state.notes.epoch)
+        self.assertTrue(self.do(self.owner.reunite()))
+        self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
+        self.assertEqual(founder.state.notes.epoch, other.state.notes.epoch)
+        self.assertIn(name, self.names())
+        self.assertEqual(self.do(self.owner.problems(ProblemKind.SPLIT_BRAIN)), [])
+
+    def test_clone_on_a_laptop_draws_nobody(self):
+        """To the laptop the real machine is dead.  It advises no --meta, and the real one never hears of it (S86)."""
+        nas, laptop = self.machine(3), ServedMachine(self.owner.world, "laptop")
+        self.addCleanup(laptop.cut_power)
+        epoch = nas.state.notes.epoch
+        laptop.plug(ONE)
+        clone(nas.drives[ONE].files, laptop.drives[ONE].files, ROOT)
+        laptop.start(recover=True)
+        self.wait(RIVALS_FRESH + 8 * DEAD_AFTER)
+        kinds = {problem.kind for problem in self.do(self.owner.health(laptop)).problems}
+        self.assertEqual(kinds & {ProblemKind.MACHINE, ProblemKind.SPLIT_BRAIN}, {ProblemKind.MACHINE})
+        self.assertEqual((nas.state.notes.epoch, nas.state.rivals), (epoch, {}))
 
     def test_removed_member_makes_no_majority(self):
         """By its own log it is one of three.  One of the two real members is lost, so a recovery is needed (S85)."""
