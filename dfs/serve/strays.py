@@ -30,7 +30,7 @@ class Strays:
         self._found, self._look_at = "", 0.0
 
     async def find(self, nodes: Mapping[str, NodeInfo]) -> str:
-        """The host of such a machine, or ""."""
+        """The host of such a machine, as in an address, or ""."""
         reactor = self._runtime.reactor
         disks = [(parse_address(node.address).host, node.state is NodeState.DEAD) for node in nodes.values()]
         living = {self._machine.host, *(host for host, is_dead in disks if not is_dead)}
@@ -40,7 +40,7 @@ class Strays:
             addresses = [Address(host, port) for host in hosts for port in MEMBER_PORTS[: VOTERS + 1]]
             self._found = max(await gather(reactor, map(self._ask, addresses)))
         self._found = self._found if self._found in hosts else ""
-        return self._found
+        return f"[{self._found}]" if ":" in self._found else self._found
 
     async def _ask(self, address: Address) -> str:
         """A leader that lists one of our disks is no stray: we are its copy, or it will find us by itself."""

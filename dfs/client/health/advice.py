@@ -46,7 +46,8 @@ DROP_UNREADABLE = Advice(
 WAIT_FOR_CONVERSION = Advice("Wait: files are being given the redundancy of their folders.")
 FIND_SINGLE_COPIES = Advice(
     "See which folders have one copy.",
-    "A file that was stored with `--replication 1` keeps its one copy until it is stored again.",
+    "A file that was stored with `--replication 1`, or that a recovery has added with one copy, keeps its one copy "
+    "until it is stored again.",
     (("dfs", "redundancy"),),
 )
 SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
@@ -447,9 +448,10 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return choose_side(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
         address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
-        text = f"If that machine was restored from an old snapshot, start `dfs serve` there with `--meta {address}`."
-        reason = "Until then its clients see other files. Do not do that if the state here is that of an old disk."
-        return [Advice(text, reason)]
+        stray, own = layout.machine_name(subject), layout.machine_name(address.rpartition(":")[0])
+        text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
+        reason = "Its new files are kept, and `dfs status` then says how to add them."
+        return [Advice(text, reason), Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")]
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),

@@ -176,9 +176,14 @@ class _Finder:
             self._take(f"{host}:{disk.path}", Kind.UNUSED_FOLDER)
         for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
             self._take(name, Kind.GATEWAY)
+        names = tuple(disk.name for disk in disks)
+        if self._take(host, Kind.SPLIT_BRAIN):
+            summary = f"The machine {self._layout.machine_name(host)} serves another state of this cluster by itself."
+            todo = tuple(advice.for_alarm(Kind.SPLIT_BRAIN, host, self._layout, self._facts.leader))
+            effect = joined("Its clients see other files.", self._loss)
+            return Problem(Kind.SPLIT_BRAIN, host, Tone.MISSING, summary, effect, todo, names)
         summary = f"The machine {self._layout.machine_name(host)} does not answer."
         todo = (advice.start_machine(host, self._layout), *advice.forget(disks, self._facts))
-        names = tuple(disk.name for disk in disks)
         return Problem(Kind.MACHINE, host, Tone.MISSING, summary, self._loss, todo, names)
 
     def _disk(self, disk: Disk) -> Problem | None:

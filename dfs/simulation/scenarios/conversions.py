@@ -62,9 +62,9 @@ async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env:
     check(not await findings(env), "fsck finds fault with the recovered file")
 
 
-async def replaced_copy_returns(env: Environment) -> None:
+async def replaced_copy_returns(is_full: bool, env: Environment) -> None:
     """A disk with a copy is away during a conversion, so that copy is retired but not deleted.  It returns
-    when too few of the new shards are left, and is full at first."""
+    when too few of the new shards are left."""
     await env.put("d/one", 70_001)
     await converted(env, "3")
     stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
@@ -76,11 +76,14 @@ async def replaced_copy_returns(env: Environment) -> None:
     for name, _ in _held(stores)[:3]:
         env.cluster.chunks[name].kill()
     await env.sleep(12.0)
-    (node := env.cluster.chunks[away]).host.disk.fill(20_000)
+    node = env.cluster.chunks[away]
+    if is_full:
+        node.host.disk.fill(20_000)
     node.start()
     await env.sleep(5.0)
-    node.host.disk.fill(node.host.disk.capacity // 2)
-    await env.sleep(65.0)
+    if is_full:
+        node.host.disk.fill(node.host.disk.capacity // 2)
+        await env.sleep(65.0)
     found = await outcome(env.cluster.client().download("d/one"))
     check(found == env.stored["d/one"], f"the file is not readable: {found!r:.200}")
     env.cluster.start()
@@ -282,7 +285,8 @@ SCENARIOS = (
     Scenario("S67", "the leader dies at each step", partial(killed_at_each_step, the_leader), SIX),
     Scenario("S67", "the coder dies at each step", partial(killed_at_each_step, coding_servers), SIX),
     Scenario("S67", "everything dies at each step", partial(killed_at_each_step, everything), SIX),
-    Scenario("S63", "a replaced copy returns", replaced_copy_returns, SIX),
+    Scenario("S63", "a replaced copy returns", partial(replaced_copy_returns, False), SIX),
+    Scenario("S63", "a replaced copy returns on a full disk", partial(replaced_copy_returns, True), SIX),
     Scenario("S65", "coding is forgotten", partial(log_entries_are_lost, "3", "4+2", True), SIX),
     Scenario("S65", "the way back is forgotten", partial(log_entries_are_lost, "4+2", "3", False), SIX),
     Scenario("S65", "a change of scheme is forgotten", partial(log_entries_are_lost, "2+2", "4+2", False), SIX),

@@ -422,6 +422,8 @@ class PutBackTests(ForkCase):
         self.boot(founder, ONE)
         self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
         self.assertNotEqual(founder.state.notes.epoch, other.state.notes.epoch)
+        kinds = {problem.kind for problem in self.do(self.owner.health(other)).problems}
+        self.assertEqual(kinds & {ProblemKind.MACHINE, ProblemKind.SPLIT_BRAIN}, {ProblemKind.SPLIT_BRAIN})
         self.assertTrue(self.do(self.owner.reunite()))
         self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
         self.assertEqual(founder.state.notes.epoch, other.state.notes.epoch)
