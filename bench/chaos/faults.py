@@ -22,6 +22,7 @@ from bench.chaos.rot import flip_bits
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS
 from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.serve.contents import SET_ASIDE
 from dfs.test.harness import require
 
 Undo = Callable[[], object]
@@ -74,7 +75,7 @@ class Faults:
             "dead disk": self._replace_disk,
             "rot in chunks": self._rot_chunks,
             "rot in the tables": partial(self._rot_member, "tables/*/*"),
-            "rot in the log": partial(self._rot_member, "raft/log-*"),
+            "rot in the log": partial(self._rot_member, "raft/log-*", is_kept=True),
             "rot in a disk's key and record": self._rot_records,
             "rollback of a disk": partial(self._roll_back, is_whole_machine=False),
             "rollback of a machine": partial(self._roll_back, is_whole_machine=True),
@@ -227,8 +228,11 @@ class Faults:
             return []
         return sorted(set(folder.glob(CHUNK_FILES)) - before)
 
-    def _rot_member(self, pattern: str) -> bool:
-        """In each page of these files of one member, while its machine is off."""
+    def _rot_member(self, pattern: str, is_kept: bool = False) -> bool:
+        """In each page of these files of one member, while its machine is off.
+
+        :param is_kept: its folder must be set aside and reported.  The owner then deletes it, as the status advises.
+        """
         cluster = self._cluster
         members = sorted(cluster.status()["meta"], key=lambda each: each["name"])
         member = self._chance.choice(members)
@@ -247,6 +251,10 @@ class Faults:
 
         cluster.wait_for(unnoticed)
         self._meanwhile()
+        if is_kept:
+            kept = folder.with_name(SET_ASIDE)
+            cluster.wait_for(lambda: "" if f"{kept} holds" in str(cluster.status()) else f"{kept} is not reported")
+            shutil.rmtree(kept)
         cluster.wait_until_whole()
         if set_aside.exists():
             shutil.rmtree(set_aside)
