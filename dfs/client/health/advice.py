@@ -18,7 +18,7 @@ from attrs import evolve
 
 from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.facts import Facts
-from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter
+from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
 from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
@@ -448,7 +448,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return choose_side(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
         address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
-        stray, own = layout.machine_name(subject), layout.machine_name(address.rpartition(":")[0])
+        stray, own = layout.machine_name(subject), layout.machine_name(host_of(address))
         text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
         reason = "Its new files are kept, and `dfs status` then says how to add them."
         return [Advice(text, reason), Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")]
