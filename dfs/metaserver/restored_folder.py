@@ -47,7 +47,7 @@ from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, Rebui
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.tables.walks import first_unfinished
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.folders import Expiry
 from dfs.protocol.redundancy import is_shard
@@ -295,7 +295,8 @@ def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
 def _begin_run(state: Transaction, first_id: int, choice: Choice, runtime: Runtime) -> Lineage:
     """The only member is of this release, whatever made the tables."""
     head = state.head
-    state.put(schema.MEMBERS, schema.pin_of(LEVEL), MemberRecord(UNDERSTOOD))
+    for level in (OLDEST_LEVEL, LEVEL):  # a learner of the previous release sees no pin above its own level
+        state.put(schema.MEMBERS, schema.pin_of(level), MemberRecord(UNDERSTOOD))
     state.begin(head.index)
     lineage.begin_run(state, lineage.draw(runtime.entropy, head.time_ms, int(1000 * runtime.wall_time()), first_id))
     if choice is not Choice.NONE:

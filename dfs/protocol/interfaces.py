@@ -29,13 +29,13 @@ from dfs.runtime.tcp import TcpInfo
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
-LEVEL = 7
-"""This program's feature level: the highest ``Since`` in its messages."""
+LEVEL = 8
+"""This program's feature level: no ``Since`` in its messages is higher."""
 
-OLDEST_LEVEL = 6
+OLDEST_LEVEL = 7
 """The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
 
-RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0"}
+RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0", 8: "0.6.0"}
 """The first release of each level, for messages."""
 
 

@@ -30,7 +30,6 @@ from dfs.metaserver.database import Database
 from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
-from dfs.protocol.limits import FAST_SHARDS_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
@@ -94,7 +93,7 @@ class FeatureLevel:
 
     @property
     def has_fast_shards(self) -> bool:
-        return self._identities.has(FAST_SHARDS) and self.has(FAST_SHARDS_LEVEL)
+        return self._identities.has(FAST_SHARDS)
 
     async def pin(self, name: str) -> None:
         """Raises DFSError."""

@@ -55,7 +55,6 @@ class ChunkServerEntry:
     clients: int = 0
     client_rate: int = 0
     ring: int = 0
-    level: int = 0  # the feature level with which it registered here
     disk: DiskInfo | None = None
 
     @property
@@ -180,13 +179,13 @@ class Roster:
         record = self._entries[number].record
         return place_of(record.rack, _machine(record) if self.neighbours(number) else "")
 
-    def registered(self, number: int, request: Register, now: float, level: int = 0) -> None:
+    def registered(self, number: int, request: Register, now: float) -> None:
         """Note a node's registration, and the space that it reported."""
         entry = self._entries.get(number)
         if entry is not None:
             self.changed.add(number)
             entry.heard, entry.total, entry.available = now, request.total, request.available or 0
-            entry.promised, entry.promised_bytes, entry.level = 0, 0, level
+            entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float) -> None:
         """Update a node's entry from its heartbeat."""

@@ -6,8 +6,7 @@ the recorded one was heard lately: a server that moved is admitted when the old 
 again, both live, and the new one must stop.  A heartbeat of a process that another one has replaced also shows two.
 
 A folder whose numbers are below what was recorded of it was put back to an older copy (S85).  It is told to count
-on above them, so that its next inventory can take off the record what it lacks.  A server of 0.4.0 cannot do that.  It
-is not admitted, and so its records count as dead.
+on above them, so that its next inventory can take off the record what it lacks.
 
 Every metadata server hears every heartbeat, but only the leader takes results and gives jobs.  Results are recorded
 through Raft before the answer, because the chunk server forgets them once a leader has them.
@@ -34,8 +33,8 @@ from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_CHUNK_SERVERS
-from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
+from dfs.protocol.limits import MAX_CHUNK_SERVERS
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
@@ -72,11 +71,9 @@ class ChunkServerRequests:
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         check_admitted(services, request)
-        if peer.level < FAST_SHARDS_LEVEL and leader.feature_level.has_fast_shards:  # it would take them for corrupt
-            raise Forbidden(f"{request.name} is too old for the shards of this cluster", hint="upgrade it")
         if request.position is not None:  # before it gets any order
             await leader.note_witness(Fork(request.position, request.name))
-        is_first = services.config.fast_shards and peer.level >= FAST_SHARDS_LEVEL and not services.roster.numbers()
+        is_first = services.config.fast_shards and not services.roster.numbers()
         if is_first and await services.database.look(_is_unused):
             await leader.feature_level.pin(FAST_SHARDS)
         known = await services.database.look(_known, request.incarnation)
@@ -84,15 +81,13 @@ class ChunkServerRequests:
         if known is not None:
             self._refuse_clone(leader, known, request)
         highest = known.record.highest if known is not None and request.number < known.record.highest else 0
-        if known is not None and highest and peer.level < LINEAGE_LEVEL:
-            self._refuse_restored(known, request)
         if known is None or known.record.rack != request.rack:
             _check_rack(request)
         number = known.number if known is not None else 0
         if known is None or not _is_recorded(known.record, request):
             number = await self._record(leader, request)
         check_admitted(services, request)  # again: the promise may have been made meanwhile
-        self._registered(leader, number, request, peer.level)
+        self._registered(leader, number, request)
         if highest:  # also for a process that is not new: its machine may have been put back with its memory
             leader.inventories.wanted(number)
         interval_ms = int(services.config.heartbeat_interval * 1000)
@@ -121,16 +116,6 @@ class ChunkServerRequests:
         services.alarms.set(ProblemKind.CLONE, request.name, sentence, server=number)
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
-    def _refuse_restored(self, known: _Known, request: Register) -> None:
-        """Raises Unavailable."""
-        highest = known.record.highest
-        sentence = (
-            f"the folder of {request.name} ends at change {request.number}, but the cluster has seen change {highest}: "
-            "it was restored from an older copy"
-        )
-        self._services.alarms.set(ProblemKind.OUTDATED_FOLDER, request.name, sentence, server=known.number)
-        raise Unavailable(sentence, hint="upgrade dfs on this node, and the folder is taken up again")
-
     async def _record(self, leader: Leader, request: Register) -> int:
         roster, database = self._services.roster, self._services.database
         if len(roster.numbers()) >= MAX_CHUNK_SERVERS:
@@ -143,13 +128,12 @@ class ChunkServerRequests:
         roster.recorded(registered.node, record)
         return registered.node
 
-    def _registered(self, leader: Leader, number: int, request: Register, level: int) -> None:
+    def _registered(self, leader: Leader, number: int, request: Register) -> None:
         now = self._services.seconds()
         is_new_process = leader.liveness.boot(number) != request.boot
         leader.liveness.registered(number, request.boot, now)
-        self._services.roster.registered(number, request, now, level)
+        self._services.roster.registered(number, request, now)
         self._services.alarms.clear(ProblemKind.CLONE, request.name)
-        self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
             leader.jobs.restarted(number)
@@ -161,7 +145,7 @@ class ChunkServerRequests:
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         """Answer a chunk server's heartbeat.  Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
-        position = self._position() if answer.leads and peer.level >= LINEAGE_LEVEL else None
+        position = self._position() if answer.leads else None
         return evolve(answer, protection=self._protection(answer.cluster_time_ms), position=position)
 
     def _position(self) -> Lineage | None:

@@ -17,7 +17,6 @@ from dfs.protocol import messages as m
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import FAST_SHARDS_LEVEL
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
@@ -58,12 +57,7 @@ class PolicyRequests:
         return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large, fast_shards=fast_shards)
 
     async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
-        """Raises BadRequest or UnknownRequest while a server is too old for them."""
-        leader = self._leading()
-        await leader.feature_level.require(FAST_SHARDS_LEVEL)
-        if older := _older_servers(leader):
-            raise BadRequest(f"{older[0]} is too old for shards with fast hashes", hint="upgrade all servers first")
-        await leader.feature_level.pin(FAST_SHARDS)
+        await self._leading().feature_level.pin(FAST_SHARDS)
         return m.Done()
 
     async def set(self, request: m.SetPolicy) -> m.Done:
@@ -119,19 +113,12 @@ class PolicyRequests:
         obstacle = review.obstacle[:500] if review.left else ""
         waiting, exposed = state.waiting_bytes(head.marked_bytes if head else 0)
         progress = waiting, is_walking or state.is_counting, obstacle
-        features = leader.feature_level
-        offers = features.has(FAST_SHARDS_LEVEL) and not features.has_fast_shards and not _older_servers(leader)
+        offers = not leader.feature_level.has_fast_shards
         return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, "", _healing(leader), offers)
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
         return m.Schemes(await self._database.read(conversions.schemes, request.file_ids))
-
-
-def _older_servers(leader: Leader) -> list[str]:
-    """The chunk servers that have registered with this leader, and know no shards with fast hashes."""
-    entries = map(leader.services.roster.entry, leader.services.roster.numbers())
-    return [entry.record.name for entry in entries if entry is not None and 0 < entry.level < FAST_SHARDS_LEVEL]
 
 
 def _large_chunk(leader: Leader, scheme: Scheme) -> int:

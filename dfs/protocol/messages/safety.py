@@ -48,7 +48,7 @@ class ProblemKind(enum.StrEnum):
     READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
     CLOCK = "clock"  # none
     CLONE = "clone"  # the chunk server
-    OUTDATED_FOLDER = "outdated-folder"  # the chunk server
+    OUTDATED_FOLDER = "outdated-folder"  # the chunk server; only releases before 0.6.0 raise it
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH

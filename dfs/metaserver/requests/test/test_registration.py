@@ -9,16 +9,14 @@ from dfs.metaserver import database
 from dfs.metaserver.apply.commands import Command, RegisterNode
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.test.cluster import Chunk, Cluster
-from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest
-from dfs.protocol.values import NodeNumber, NodeState
+from dfs.protocol.values import NodeState
 
 
 class RegistrationTests(SynchronousTestCase):
     """One cluster a test; suspect after 3 s of virtual time."""
 
-    def cluster(self, chunks: int, fast_shards: bool = True) -> Cluster:
-        cluster = Cluster(configure=lambda config: evolve(config, fast_shards=fast_shards))
+    def cluster(self, chunks: int) -> Cluster:
+        cluster = Cluster()
         cluster.start(chunks)
         self.addCleanup(cluster.stop)
         return cluster
@@ -74,46 +72,6 @@ class RegistrationTests(SynchronousTestCase):
         moved = self.clone(cluster, original)
         cluster.world.run(6.0)
         self.assertEqual((moved.node, moved.refused), (original.node, []))
-
-    def test_a_folder_put_back_is_not_let_in(self) -> None:
-        """S85: under 0.4.0, a folder whose numbers are below what was recorded of it is refused with an alarm, and the
-        replicas that it may not hold any more are made elsewhere."""
-        cluster = self.cluster(4, fast_shards=False)
-        file = cluster.store("a")
-        chunk = cluster.chunk(next(iter(cluster.replicas(file))))
-        recorded, chunk.number = chunk.number, 5
-        chunk.stop()
-        chunk.boot, chunk.node, chunk.level = b"started again...", NodeNumber(0), 6
-        chunk.host.restart()
-        chunk.start()
-        cluster.world.run(15.0)
-        self.assertIn("older copy", " ".join(cluster.status().alarms))
-        alive = [name for name, state in cluster.replicas(file).items() if state == "ALIVE"]
-        self.assertEqual(len(alive), 3)
-        self.assertNotIn(chunk.name, alive)
-        chunk.number = recorded
-        cluster.world.run(2.0)
-        self.assertEqual(cluster.replicas(file)[chunk.name], "ALIVE")
-        self.assertEqual(cluster.status().alarms, ())
-
-    def test_too_old_for_fast_shards(self) -> None:
-        """S39: a chunk server of 0.4.0 would take them for corrupt.  So it keeps them off, and is refused later."""
-        cluster = self.cluster(1, fast_shards=False)
-        (chunk,), leader = cluster.chunks, cluster.leader()
-
-        def restart(level: int) -> bool:
-            chunk.stop()
-            chunk.boot, chunk.node, chunk.level = bytes([chunk.boot[0] ^ level]) * 16, NodeNumber(0), level
-            chunk.host.restart()
-            chunk.start()
-            cluster.world.run(10.0)
-            return bool(chunk.node)
-
-        self.assertTrue(restart(6))
-        self.assertIn("too old", self.assertRaises(BadRequest, cluster.ask, leader, m.UseFastShards()).message)
-        self.assertTrue(restart(7))
-        cluster.ask(leader, m.UseFastShards())
-        self.assertFalse(restart(6))
 
     def test_a_rack_of_control_characters(self) -> None:
         """S43: a label that no terminal shows is refused."""
