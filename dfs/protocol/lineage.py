@@ -1,8 +1,8 @@
 """Whether one state of the metadata descends from another (doc/adr/lineage.md).  Pure.
 
-A server that leads for the first time since its start begins a *run*, which gets a random id.  So two copies of a state
-that both go on never share a run again, whatever their clocks, terms and counters say.  A *change* is a command that a
-client asked for.  Only changes count: a side that has merely run has nothing to lose.
+A new leader begins a *run*, which gets a random id, unless its own process has begun the latest one.  So two copies of
+a state that both go on never share a run again, whatever their clocks, terms and counters say.  A *change* is a command
+that a client asked for.  One state contains another if it has all its changes.
 """
 
 from __future__ import annotations

@@ -15,13 +15,18 @@ from dfs.protocol.messages import Fork, ProblemKind
 
 
 async def begin_run(leader: Leader) -> None:
-    """Once for each start of the server, because its folder can only be put back while it is stopped."""
+    """Begin a run, unless this process has begun the latest one.
+
+    Only one process ever makes changes in a run, and a process does not forget what it has applied.  So no run holds
+    two histories, even if members that were put back elect this leader."""
     services = leader.services
-    if not services.descent.has_begun_run and leader.feature_level.has(LINEAGE_LEVEL):
-        first_id = await services.database.look(_first_id)
-        command = lineage.draw(services.runtime.entropy, leader.now_ms(), services.wall_ms(), first_id)
-        await services.database.propose(command, Changed)
-        services.descent.has_begun_run = True
+    if services.descent.owns_last_run or not leader.feature_level.has(LINEAGE_LEVEL):
+        return
+
+    first_id = await services.database.look(_first_id)
+    command = lineage.draw(services.runtime.entropy, leader.now_ms(), services.wall_ms(), first_id)
+    services.descent.own_run = command.id
+    await services.database.propose(command, Changed)
 
 
 def _first_id(store: IKeyValueStore) -> int:

@@ -40,7 +40,7 @@ class Descent:
     """:param lineage: of this member's tables; ``last_run`` is its last run, which is quicker to get.
 
     :ivar parted: the lineages of the members whose last message was dropped, by name.
-    :ivar has_begun_run: this server has, since its start.
+    :ivar own_run: the id of the run that this process has last begun, or None.
     """
 
     def __init__(self, raft: RaftNode, lineage: Callable[[], Lineage], last_run: Callable[[], Run | None]) -> None:
@@ -48,7 +48,13 @@ class Descent:
         self._told: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
         self._heard: WeakKeyDictionary[IConnection, Lineage] = WeakKeyDictionary()
         self.parted: dict[str, Lineage] = {}
-        self.has_begun_run = False
+        self.own_run: int | None = None
+
+    @property
+    def owns_last_run(self) -> bool:
+        """Whether this process has begun the latest run of the tables."""
+        last_run = self._last_run()
+        return last_run is not None and last_run.id == self.own_run
 
     def announce(self, connection: IConnection) -> bool:
         """Call it before each message.  Returns whether that may be sent."""

@@ -1,6 +1,7 @@
 """Disks that are put back, copied and read elsewhere (S85 to S87)."""
 
 from contextlib import closing
+from itertools import product
 
 from dfs.chunkserver.reports.members import Reporters
 from dfs.metaserver import lineage_file
@@ -45,6 +46,14 @@ class ForkCase(ServeCase):
 
     def tables(self, nas):
         return next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
+
+    def cut(self, nas, *others):
+        """No packet passes between this machine and the others."""
+        hosts = self.world.hosts.values()
+        near = [host.ip for host in hosts if host.name.startswith(nas.name)]
+        far = [host.ip for host in hosts if host.name.startswith(tuple(each.name for each in others))]
+        for one, other in product(near, far):
+            self.world.network.partition(one, other)
 
     def renamed(self, nas, name="files/00"):
         self.do(self.owner.rename(nas, name))
@@ -216,6 +225,27 @@ class PutBackTests(ForkCase):
         self.do(self.owner.choose(True))
         self.wait()
         self.assertEqual((self.names()[0], self.forks()), (name, []))
+
+    def test_former_leader_is_elected_by_a_restored_member(self):
+        """It was cut off and has run on, so only a new run tells its changes from those of the third member (S85)."""
+        cut_off, restored, third = (self.machine(1) for _ in range(3))
+        self.wait()
+        self.ask(lambda client: client.membership.transfer(record_of(third.drives[ONE]).member))
+        self.wait(SETTLED)
+        image = self.owner.take_image()
+        self.store()  # so the restored member has the shorter log, and is not elected
+        self.cut(cut_off, restored, third)
+        name = self.renamed(third)
+        third.cut_power()
+        self.owner.put_back(image, restored, [ONE], with_memory=True)
+        self.world.network.heal()
+        restored.start()
+        self.wait()
+        self.store()
+        self.store()
+        third.start()
+        self.wait()
+        self.assertEqual((len(self.forks()), name in self.owner.held([third.drives[ONE]])), (1, True))
 
     def test_stale_pair_beside_a_sound_majority(self):
         """A replaced member and one that was put back elect a leader.  The other two do not follow it (S85)."""
