@@ -7,6 +7,7 @@ Rooms, from the ground up (an arrow only ever points down)::
     dfs.simulation                              the whole cluster under virtual time
     dfs.serve                                   runs the servers of a machine's disks
     dfs.client | dfs.metaserver | dfs.chunkserver
+    dfs.erasing                                 the one gate for deleting bytes, members' folders and keys
     dfs.raft | dfs.protocol
     dfs.kv
     dfs.disk | dfs.runtime | dfs.codec

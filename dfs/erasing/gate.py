@@ -1,0 +1,31 @@
+"""Turns a proof into a permit.  Whatever deletes a piece takes a permit as its argument, so it cannot skip the rule."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.erasing import rule
+from dfs.erasing.proofs import Proof
+from dfs.erasing.rule import Verdict
+from dfs.protocol.errors import Forbidden
+
+
+@frozen
+class Permit:
+    """Allows one erasure, now.  Only this module makes one."""
+
+    verdict: Verdict
+
+
+def try_permit(proof: Proof) -> Permit | None:
+    """A permit, or None if the proof does not hold."""
+    verdict = rule.decide(proof)
+    return Permit(verdict) if verdict.is_allowed else None
+
+
+def permit(proof: Proof) -> Permit:
+    """A permit.  Raises Forbidden, with the reason, if the proof does not hold."""
+    verdict = rule.decide(proof)
+    if not verdict.is_allowed:
+        raise Forbidden(f"nothing is erased, because {verdict.value}")
+    return Permit(verdict)

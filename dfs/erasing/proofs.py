@@ -1,0 +1,111 @@
+"""The facts that each kind of erasure must show.  Callers only observe them; dfs.erasing.rule decides.  Pure."""
+
+from __future__ import annotations
+
+import enum
+
+from attrs import frozen
+
+from dfs.protocol.lineage import Lineage
+from dfs.protocol.values import ChunkRef
+
+
+class Cause(enum.Enum):
+    """Why a leader wants a piece gone."""
+
+    FILE_ENDED = enum.auto()
+    REPLACED = enum.auto()  # by pieces that were read and verified
+    NEVER_COMMITTED = enum.auto()  # another generation of its chunk was
+    QUARANTINE_OVER = enum.auto()  # its chunk is whole elsewhere, or its file has ended
+
+
+@frozen
+class Order:
+    """A leader's order to remove a piece.
+
+    :ivar issuer: the position of that leader when it gave the order.
+    """
+
+    cause: Cause
+    issuer: Lineage
+
+
+@frozen
+class OrderedPiece:
+    """A chunk folder is about to obey an order.  All but the order is as of that moment.
+
+    :ivar served: the position of the leader that the folder has heard last.
+    :ivar is_forked: that leader has an open fork.
+    :ivar positions: the folder's own, one for each branch that it has served.
+    """
+
+    order: Order
+    served: Lineage
+    is_forked: bool
+    positions: tuple[Lineage, ...]
+
+
+@frozen
+class DuplicatePiece:
+    """A chunk folder is about to delete one of two places that hold the same piece.
+
+    :ivar kept: what the other place was found to hold, durably.  None if it holds nothing that can be named.
+    """
+
+    piece: ChunkRef
+    kept: ChunkRef | None
+
+
+@frozen
+class EmptySegment:
+    """A chunk folder is about to delete a segment file that it has just scanned.
+
+    :ivar is_whole: the scan could account for every byte.
+    :ivar replica_count: the records that are not marked as removed.
+    """
+
+    is_whole: bool
+    replica_count: int
+
+
+@frozen
+class LeaderStep:
+    """A leader is about to propose a command or to send an order that is not known to be harmless."""
+
+    is_forked: bool
+
+
+@frozen
+class MemberFolder:
+    """A machine is about to delete the folder of a metadata member that does not run.
+
+    :ivar has_entries: the member has ever received a log entry or a snapshot.
+    :ivar has_applied_removal: it has applied the entry that removed it from its group.
+    :ivar logged: its lineage up to the end of its log.  None if that is unknown, or the log is damaged.
+    :ivar served: the lineage of the leader.
+    :ivar is_forked: that leader has an open fork.
+    """
+
+    has_entries: bool
+    has_applied_removal: bool
+    logged: Lineage | None
+    served: Lineage
+    is_forked: bool
+
+
+@frozen
+class DiskKey:
+    """A machine is about to delete the cluster's key from a disk, which shuts that disk out for good.
+
+    :ivar is_refused_as_removed: the cluster has refused the disk's chunk server as removed.  A leader does that only
+        if it contains the folder's position, and the folder has no replica that it does not know.
+    :ivar members: :attr:`MemberFolder.logged` of each member's folder on the disk, also of those that are set aside.
+    :ivar served: the lineage of the leader.
+    """
+
+    is_refused_as_removed: bool
+    members: tuple[Lineage | None, ...]
+    served: Lineage
+
+
+Proof = OrderedPiece | DuplicatePiece | EmptySegment | LeaderStep | MemberFolder | DiskKey

@@ -1,0 +1,139 @@
+"""Decides whether a proof allows an erasure.  Pure.
+
+Each branch has a verdict of its own, so that the simulator can count which ones its seeds reach.  Every erasure calls
+:func:`decide` through this module, exactly once.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from dfs.erasing.proofs import (
+    Cause,
+    DiskKey,
+    DuplicatePiece,
+    EmptySegment,
+    LeaderStep,
+    MemberFolder,
+    OrderedPiece,
+    Proof,
+)
+from dfs.protocol.lineage import Lineage, contains
+
+
+class Verdict(enum.Enum):
+    """Whether something may be erased.  The value is the reason, for messages."""
+
+    PIECE_OF_ENDED_FILE = "its file has ended"
+    PIECE_REPLACED = "verified pieces replace it"
+    PIECE_NEVER_COMMITTED = "another generation of its chunk was committed"
+    PIECE_QUARANTINE_OVER = "its time in the quarantine is over, and nothing needs it"
+    PIECE_DUPLICATE = "the same folder holds it in another place"
+    SEGMENT_EMPTY = "all records of the segment are removed"
+    STEP_WITHOUT_FORK = "no fork is open"
+    MEMBER_REMOVED = "the member has applied its own removal"
+    MEMBER_UNUSED = "the member has never received an entry"
+    KEY_OF_REMOVED_DISK = "the disk was removed, and holds nothing that the cluster lacks"
+
+    PIECE_KEPT_IN_FORK = "the leader has an open fork"
+    PIECE_KEPT_FOR_OTHER_BRANCH = "the folder knows of changes that the leader lacks"
+    PIECE_KEPT_FROM_OTHER_ISSUER = "the order came from a branch that is no longer served"
+    PIECE_KEPT_AS_ONLY_COPY = "the folder has no other copy of it"
+    SEGMENT_KEPT_IN_USE = "the segment holds replicas"
+    SEGMENT_KEPT_DAMAGED = "a part of the segment cannot be read"
+    STEP_HELD_IN_FORK = "the cluster's history has forked"
+    MEMBER_KEPT_IN_FORK = "a fork is open"
+    MEMBER_KEPT_UNREADABLE = "the member's log is damaged or cannot be read"
+    MEMBER_KEPT_WITH_CHANGES = "the member has changes that the served state lacks"
+    MEMBER_KEPT_NOT_REMOVED = "the member has not applied its own removal"
+    KEY_KEPT_NOT_REMOVED = "the cluster has not refused the disk as removed"
+    KEY_KEPT_UNREADABLE = "a member's folder on the disk cannot be read"
+    KEY_KEPT_WITH_CHANGES = "a member's folder on the disk has changes that the served state lacks"
+
+    @property
+    def is_allowed(self) -> bool:
+        return self in _ALLOWED
+
+
+_OF_CAUSE = {
+    Cause.FILE_ENDED: Verdict.PIECE_OF_ENDED_FILE,
+    Cause.REPLACED: Verdict.PIECE_REPLACED,
+    Cause.NEVER_COMMITTED: Verdict.PIECE_NEVER_COMMITTED,
+    Cause.QUARANTINE_OVER: Verdict.PIECE_QUARANTINE_OVER,
+}
+
+_ALLOWED = (
+    *_OF_CAUSE.values(),
+    Verdict.PIECE_DUPLICATE,
+    Verdict.SEGMENT_EMPTY,
+    Verdict.STEP_WITHOUT_FORK,
+    Verdict.MEMBER_REMOVED,
+    Verdict.MEMBER_UNUSED,
+    Verdict.KEY_OF_REMOVED_DISK,
+)
+
+
+def decide(proof: Proof) -> Verdict:
+    """Whether the proof allows its erasure, and why or why not."""
+    match proof:
+        case OrderedPiece():
+            return _decide_ordered_piece(proof)
+        case DuplicatePiece():
+            return Verdict.PIECE_DUPLICATE if proof.kept == proof.piece else Verdict.PIECE_KEPT_AS_ONLY_COPY
+        case EmptySegment():
+            return _decide_segment(proof)
+        case LeaderStep():
+            return Verdict.STEP_HELD_IN_FORK if proof.is_forked else Verdict.STEP_WITHOUT_FORK
+        case MemberFolder():
+            return _decide_member_folder(proof)
+        case DiskKey():
+            return _decide_disk_key(proof)
+
+
+def _decide_ordered_piece(proof: OrderedPiece) -> Verdict:
+    if proof.is_forked:
+        return Verdict.PIECE_KEPT_IN_FORK
+    for position in proof.positions:
+        if _lacks(proof.served, position):
+            return Verdict.PIECE_KEPT_FOR_OTHER_BRANCH
+    if _lacks(proof.served, proof.order.issuer):  # the owner has chosen against it while the order waited
+        return Verdict.PIECE_KEPT_FROM_OTHER_ISSUER
+    return _OF_CAUSE[proof.order.cause]
+
+
+def _decide_segment(proof: EmptySegment) -> Verdict:
+    if proof.replica_count:
+        return Verdict.SEGMENT_KEPT_IN_USE
+    if not proof.is_whole:
+        return Verdict.SEGMENT_KEPT_DAMAGED
+    return Verdict.SEGMENT_EMPTY
+
+
+def _decide_member_folder(proof: MemberFolder) -> Verdict:
+    if proof.is_forked:
+        return Verdict.MEMBER_KEPT_IN_FORK
+    if proof.logged is None:
+        return Verdict.MEMBER_KEPT_UNREADABLE
+    if _lacks(proof.served, proof.logged):
+        return Verdict.MEMBER_KEPT_WITH_CHANGES
+    if not proof.has_entries:
+        return Verdict.MEMBER_UNUSED
+    if not proof.has_applied_removal:
+        return Verdict.MEMBER_KEPT_NOT_REMOVED
+    return Verdict.MEMBER_REMOVED
+
+
+def _decide_disk_key(proof: DiskKey) -> Verdict:
+    if not proof.is_refused_as_removed:
+        return Verdict.KEY_KEPT_NOT_REMOVED
+    for logged in proof.members:
+        if logged is None:
+            return Verdict.KEY_KEPT_UNREADABLE
+        if _lacks(proof.served, logged):
+            return Verdict.KEY_KEPT_WITH_CHANGES
+    return Verdict.KEY_OF_REMOVED_DISK
+
+
+def _lacks(served: Lineage, other: Lineage) -> bool:
+    """Whether the other state has changes that the served one has not.  Mostly they are the very same value."""
+    return other is not served and not contains(served, other)

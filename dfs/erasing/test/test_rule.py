@@ -1,0 +1,126 @@
+"""Every proof of a small scope is decided as the rule in doc/consistency.md says.
+
+The truth is a state's whole list of entries.  The expected answers compare sets of changes, and use no code of dfs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import combinations, product
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.erasing.proofs import (
+    Cause,
+    DiskKey,
+    DuplicatePiece,
+    EmptySegment,
+    LeaderStep,
+    MemberFolder,
+    Order,
+    OrderedPiece,
+    Proof,
+)
+from dfs.erasing.rule import Verdict, decide
+from dfs.protocol.lineage import Lineage, Run
+from dfs.protocol.values import ChunkRef, FileId, Generation
+
+History = str
+"""The entries after a first run and a first change.  "c" is a change; "a" and "b" begin two different runs."""
+
+Case = tuple[Proof, bool]
+
+HISTORIES = ["".join(steps) for length in range(3) for steps in product("abc", repeat=length)]
+BOOLEANS = (False, True)
+
+
+def lineage_of(history: History) -> Lineage:
+    runs = [Run(1, index=1)]
+    changes = 1
+    for at, step in enumerate(history):
+        if step == "c":
+            changes += 1
+        else:
+            runs.append(Run(int(history[: at + 1], 16), index=3 + at, changes=changes))
+    return Lineage(tuple(runs), 2 + len(history), changes)
+
+
+LINEAGES = {history: lineage_of(history) for history in HISTORIES}
+POSITIONS = {history: lineage.position() for history, lineage in LINEAGES.items()}
+
+
+def changes_of(history: History) -> set[History]:
+    """A change is known by all that came before it."""
+    return {history[: at + 1] for at, step in enumerate(history) if step == "c"}
+
+
+def has_all(served: History, *others: History | None) -> bool:
+    """None stands for a state that cannot be read."""
+    return all(other is not None and changes_of(other) <= changes_of(served) for other in others)
+
+
+def ordered_pieces() -> Iterator[Case]:
+    folders = [each for count in range(3) for each in combinations(HISTORIES, count)]
+    for served, issuer, folder, is_forked in product(HISTORIES, HISTORIES, folders, BOOLEANS):
+        positions = tuple(POSITIONS[each] for each in folder)
+        is_allowed = not is_forked and has_all(served, issuer, *folder)
+        for cause in Cause if len(folder) < 2 else [Cause.FILE_ENDED]:
+            yield OrderedPiece(Order(cause, POSITIONS[issuer]), POSITIONS[served], is_forked, positions), is_allowed
+
+
+def local_erasures() -> Iterator[Case]:
+    refs = [ChunkRef(FileId(file), index, Generation(age)) for file, index, age in product((1, 2), repeat=3)]
+    for piece, kept in product(refs, [None, *refs]):
+        yield DuplicatePiece(piece, kept), kept is piece
+    for is_whole, count in product(BOOLEANS, range(3)):
+        yield EmptySegment(is_whole, count), is_whole and count == 0
+
+
+def leader_steps() -> Iterator[Case]:
+    for is_forked in BOOLEANS:
+        yield LeaderStep(is_forked), not is_forked
+
+
+def member_folders() -> Iterator[Case]:
+    for served, logged in product(HISTORIES, [None, *HISTORIES]):
+        lineage = None if logged is None else LINEAGES[logged]
+        for has_entries, is_removed, is_forked in product(BOOLEANS, repeat=3):
+            is_allowed = (is_removed or not has_entries) and has_all(served, logged) and not is_forked
+            yield MemberFolder(has_entries, is_removed, lineage, LINEAGES[served], is_forked), is_allowed
+
+
+def disk_keys() -> Iterator[Case]:
+    disks = [each for count in range(3) for each in product([None, *HISTORIES], repeat=count)]
+    for served, members, is_refused in product(HISTORIES, disks, BOOLEANS):
+        lineages = tuple(None if each is None else LINEAGES[each] for each in members)
+        yield DiskKey(is_refused, lineages, LINEAGES[served]), is_refused and has_all(served, *members)
+
+
+class RuleTests(SynchronousTestCase):
+    def search(self, cases: Iterator[Case], *expected: str) -> None:
+        """Check each case, and that together they reach exactly the verdicts whose names contain one of the words."""
+        reached = set()
+        for proof, is_allowed in cases:
+            verdict = decide(proof)
+            if verdict.is_allowed != is_allowed:
+                self.fail(f"{verdict} for {proof}")
+            reached.add(verdict)
+        self.assertEqual(reached, {each for each in Verdict if any(word in each.name for word in expected)})
+
+    def test_pieces(self) -> None:
+        """S85: a piece goes on an order only if the served state has no fork, and has all changes of the folder and of
+        the order's issuer.  It goes without an order only if the same folder still holds it."""
+        self.search(iter([*ordered_pieces(), *local_erasures()]), "PIECE_", "SEGMENT_")
+
+    def test_leader_steps(self) -> None:
+        """S85: a leader takes no step towards an erasure while a fork is open."""
+        self.search(leader_steps(), "STEP_")
+
+    def test_member_folders(self) -> None:
+        """S85: a member's folder goes only if the member was removed or never used, its whole log is readable and
+        contained in the served state, and no fork is open."""
+        self.search(member_folders(), "MEMBER_")
+
+    def test_disk_keys(self) -> None:
+        """S85: a disk's key goes only if the disk was refused as removed, and no member's folder on it has more."""
+        self.search(disk_keys(), "KEY_")
