@@ -59,7 +59,7 @@ from dfs.disk.interfaces import IDisk, IMachine
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import FileNotFound, UnknownRequest
+from dfs.protocol.errors import FileNotFound
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -387,15 +387,7 @@ class BaseClient:
         """
         token = b""
         while True:
-            try:
-                page = await self._context.ask(ListTrash(token, PAGE, order, prefix), TrashPage)
-            except UnknownRequest:  # servers of 0.4.0 have only one order, and a small trash
-                if token or not (prefix or order):
-                    raise
-                files = [each async for each in self.trash() if each.info.name.startswith(prefix)]
-                if order is TrashOrder.BY_NAME:
-                    files.sort(key=lambda each: each.info.name)
-                page = TrashPage(tuple(reversed(files) if order is TrashOrder.NEWEST else files), b"")
+            page = await self._context.ask(ListTrash(token, PAGE, order, prefix), TrashPage)
             for found in page.files:
                 yield found
             token = page.token

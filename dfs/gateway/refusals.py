@@ -12,13 +12,12 @@ from collections.abc import Awaitable, Callable
 from attrs import define, evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
-from twisted.logger import Logger
 
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.gateway.http import Request
 from dfs.gateway.origin import address_of
-from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import GatewayRefusal
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
 from dfs.protocol.messages.users import MAX_CHOSEN
@@ -31,8 +30,6 @@ FREE_TRIES = 10  # wrong secrets of an address before it is slowed
 FORGET_AFTER = 60.0  # seconds without another one
 FLOOD = 16  # wrong secrets of an address within one DELAY
 MAX_ADDRESSES = 4096
-
-_log = Logger()
 
 
 @define
@@ -100,8 +97,6 @@ class Refusals:
         try:
             users = (await self._client()).users
             await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)
-        except UnknownRequest:
-            _log.debug("the leader is of 0.4.0, and takes no refusals for its audit log")
         except (DFSError, SettingError):
             self._left_out = min(self._left_out + left_out + found.total(), 1 << 31)
         self._timer = None

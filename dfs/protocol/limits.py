@@ -30,7 +30,6 @@ SHARD_BATCH_LEVEL = 6  # the same for their shards
 NEIGHBOUR_LEVEL = 6  # the same for a client that reads the files of chunk servers
 SHARED_LEVEL = 7  # from which one request stores from shared memory, and a chunk server tells places
 FAST_SHARDS_LEVEL = 7  # from which a shard may be known by its fast hash alone
-PROOF_LEVEL = 7  # from which a chunk server can be asked to read past its cache
 MAX_RECOVERED = 1024  # chunks of a file in one part of its recovery
 MAX_REPLICA_PAGE = 224  # replicas with their descriptions in a page
 MAX_RANGES = 1024  # digests of ranges in a comparison of inventories

@@ -36,7 +36,7 @@ from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader, NotReady
-from dfs.protocol.interfaces import IConnection, PeerInfo
+from dfs.protocol.interfaces import IConnection
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import (
     BadPath,
@@ -128,14 +128,14 @@ class NodeStatus:
         self.streams = streams
         self.founding, self.gate, self.rings = founding, gate, rings
 
-    async def register(self, peer: PeerInfo) -> Register:
+    async def register(self) -> Register:
         """The registration to send now.  Its number says how far this folder has come, writes under way included:
         metadata may have heard of them, and takes one that counts to less for put back from an older copy."""
         who, space = self.who, await self.store.disk.space()
         return Register(
             who.name, who.address, who.incarnation, who.boot, who.rack, space.total, self._for_uploads(space),
             self.store.numbers.last, encrypted=who.encrypted, available=space.free,
-            position=self.store.witness.shown_to(peer),
+            position=self.store.witness.position,
         )  # fmt: skip
 
     def _for_uploads(self, space: Space) -> int:
@@ -367,7 +367,7 @@ class Reporter:
     async def _register(self, connection: IConnection) -> None:
         """Register; a node that does not lead may not be able to, and is asked again with the next heartbeat."""
         self._status.founding.check(connection)
-        request = await self._status.register(connection.peer)
+        request = await self._status.register()
         try:
             answer = await connection.call(request, CALL_TIMEOUT)
         except NotLeader:

@@ -12,7 +12,6 @@ from dfs.client.errors import BadRequest, Unavailable
 from dfs.client.event_rules import TARGET_NAME, check_all
 from dfs.client.folders import under
 from dfs.protocol import messages as m
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages.notify import MAX_TARGET_LENGTH
 
 TEST_WAIT = 45.0  # seconds: enough for a new sender to take over, and for a target to time out
@@ -100,10 +99,7 @@ class Notify:
 
     async def rules(self, folder: str) -> tuple[m.EventRule, ...]:
         """The rules by which the events of a top folder go to targets."""
-        try:
-            return (await self.subscriptions(folder)).in_force
-        except UnknownRequest:  # an older leader has none
-            return ()
+        return (await self.subscriptions(folder)).in_force
 
     async def set_rules(self, folder: str, rules: Sequence[m.EventRule]) -> None:
         """Replace those rules.  It takes the right ``manage``.  A new rule begins with the next change."""

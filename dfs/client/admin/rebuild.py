@@ -31,7 +31,7 @@ from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Advice, BadRequest, FileNotFound, UnknownRequest
+from dfs.protocol.errors import Advice, BadRequest, FileNotFound
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.limits import MAX_RECOVERED
 from dfs.protocol.lineage import Lineage, contains, parting
@@ -280,10 +280,7 @@ class Rebuild:
 
         A restore leaves a fork open that has a member.  It adds newer files anyway, so it merges only if its base has
         left a side behind."""
-        try:
-            served = None if self._settings.dry_run else await self._tell(metadata, GetLineage())
-        except UnknownRequest:  # servers of 0.4.0
-            served = None
+        served = None if self._settings.dry_run else await self._tell(metadata, GetLineage())
         if not isinstance(served, LineageReport):
             return (), 0
         lineage = served.lineage

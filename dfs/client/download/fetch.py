@@ -30,7 +30,7 @@ from dfs.protocol.errors import (
     DFSError,
     ReplicaCorrupt,
 )
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, SHARED_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorrupt
 from dfs.protocol.values import NodeState
 
@@ -106,8 +106,6 @@ class Fetch:
         context, chunk = self._context, self._wanted.chunk
         connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
         try:
-            if connection.peer.level < SHARED_LEVEL:
-                return None
             request = LocateChunk(self._wanted.file_id, chunk.index, chunk.generation, chunk.grant)
             answer = await cancellable(connection.call(request, context.idle_timeout))
         finally:

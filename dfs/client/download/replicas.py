@@ -21,7 +21,6 @@ from dfs.client.download.receive import ChunkSink, Expected
 from dfs.codec.record import record
 from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.limits import PROOF_LEVEL
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
 from dfs.protocol.values import PIECE, FileId, NodeState
 
@@ -85,9 +84,8 @@ async def open_replica(context: Context, wanted: ChunkRange, destination: Destin
     connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
     try:
         sink = ChunkSink(context.runtime.threads, destination, wanted.expected_of(replica.node))
-        from_disk = context.is_proof and connection.peer.level >= PROOF_LEVEL
         request = GetChunk(
-            wanted.file_id, chunk.index, chunk.generation, wanted.offset, wanted.length, chunk.grant, from_disk
+            wanted.file_id, chunk.index, chunk.generation, wanted.offset, wanted.length, chunk.grant, context.is_proof
         )
         head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
         sink.attach(stream)

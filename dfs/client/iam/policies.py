@@ -47,7 +47,7 @@ def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]
 
 
 def _policy(name: str, parsed: list[ParsedStatement]) -> tuple[NamedPolicy, list[Gap]]:
-    """It has statements only if permits cannot say the same, so that servers of 0.4.0 take the usual policies."""
+    """It has statements only if permits cannot say the same, because gateways of 0.4.0 know only permits."""
     statements = tuple(each.statement for each in parsed if each.statement)
     allowed, denied, is_exact = as_permits(statements)
     lengths = [len(each.prefix.replace(OWN_NAME, 64 * "x").encode()) for each in (*allowed, *denied)]

@@ -35,7 +35,7 @@ from dfs.client.upload.sources import READ, BufferedBody, ISource
 from dfs.client.upload.stripe import code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import show_digest, upload_stream
 from dfs.protocol.blocks import piece_crcs
-from dfs.protocol.errors import DFSError, InternalError, UnknownRequest
+from dfs.protocol.errors import DFSError, InternalError
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AbortReserved,
@@ -118,9 +118,7 @@ class SmallWriter:
     async def write(self) -> int:
         """The id of the file once it has appeared.  After 0 it never will, so another try cannot make it twice."""
         if not self._content:
-            with suppress(UnknownRequest):  # during an upgrade
-                return (await self._requests.store(SharedFile(self._file, "", SharedChunk(0, bytes(32), ()))))[0]
-            return 0
+            return (await self._requests.store(SharedFile(self._file, "", SharedChunk(0, bytes(32), ()))))[0]
         if (scheme := self._file.scheme) is None:
             return await self._write()
         memory = 2 * memory_to_code(_held(self._content), scheme)  # the shards, and the streams that are made of them

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import cast
 
 from attrs import asdict, evolve
@@ -12,7 +11,6 @@ from dfs.client.iam.policies import policy_text
 from dfs.client.names import is_bucket_name
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Account, KeySettings, KeyTerms, NamedPolicy, Right, Rule
 from dfs.protocol.messages.permits import BUILT_IN
 from dfs.protocol.security.logins import Login, access_key_id, key_number
@@ -55,9 +53,8 @@ async def overview(call: Call) -> Document:
         if len(buckets) > MAX_BUCKETS:
             break
     policies = [_policy(each) for each in await call.fs.users.policies()]
-    found = {"users": users, "groups": [], "policies": policies}
-    with suppress(UnknownRequest):  # the leader is of 0.4.0
-        found["groups"] = [asdict(each) for each in await call.fs.users.groups()]
+    groups = [asdict(each) for each in await call.fs.users.groups()]
+    found = {"users": users, "groups": groups, "policies": policies}
     return found | {"buckets": buckets[:MAX_BUCKETS], "more": len(buckets) > MAX_BUCKETS}
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dfs.client.iam.policies import policy_text
 from dfs.gateway.http import Response
 from dfs.gateway.minio.call import NO_GROUP, NO_POLICY, AdminCall, AdminError, missing_as, plain
-from dfs.protocol.errors import BadRequest, FileNotFound, UnknownRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 
 
 async def create(call: AdminCall) -> Response:
@@ -92,9 +92,8 @@ async def replace(call: AdminCall) -> Response:
 
 async def entities(call: AdminCall) -> Response:
     """List which users and groups have which policies."""
-    accounts, groups = await call.fs.users.list(), {}
-    with suppress(UnknownRequest):  # the leader is of 0.4.0
-        groups = {each.name: each.policies for each in await call.fs.users.groups()}
+    accounts = await call.fs.users.list()
+    groups = {each.name: each.policies for each in await call.fs.users.groups()}
     attached = {"user": {each.user.name: each.terms.policies for each in accounts}, "group": groups}
 
     def of_groups(names: Collection[str]) -> list[dict[str, object]]:

@@ -122,7 +122,7 @@ class IamParserTests(SynchronousTestCase):
             self.assertFalse(nearest_policy("p", text)[0].admin)
 
     def test_usual_policies_need_no_statements(self):
-        """So servers of 0.4.0 take them during an upgrade."""
+        """So gateways of 0.4.0 understand them."""
         for actions in "*", "Get* List*", "Put* Delete*", "ListBucket GetObject PutObjectLegalHold":
             text = policy(statement(actions, "box", "box/a", "box/a/*", "box/a*"), fuzz_iam.STATEMENTS[1])
             self.assertEqual(exact_policy("p", text.encode()).statements, ())

@@ -8,7 +8,7 @@ from ipaddress import ip_network
 from attrs import evolve
 from twisted.internet.address import IPv4Address
 
-from dfs.client.admin.users import SIGNING_KEY_LIFE, Users, parse_policy
+from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
 from dfs.gateway import refusals
@@ -22,8 +22,7 @@ from dfs.metaserver.access import own_keys
 from dfs.metaserver.access.audit import COUNTING
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable, UnknownRequest
-from dfs.protocol.messages import table
+from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
 
 ANN, DENIED = ("ann", "ann-secret"), "AccessDenied"
 OFFICE = {"IpAddress": {"aws:SourceIp": "10.5.0.0/16"}}
@@ -91,11 +90,6 @@ class ConditionTests(RightsCase):
         older = self.fs.acting_as(self.login.access_key_id)
         self.denied(older.stat("box/a"))
         self.assertEqual(self.do(older.users.whoami()).user.allowed, (m.Permit("", 0),))
-
-    def test_older_server(self):
-        """It would refuse a request with facts."""
-        wrapped = table.wrap(1, m.GetAccess(), facts=m.Facts("10.5.0.1"))
-        self.assertEqual([table.for_server(wrapped, level).facts for level in (6, 7)], [None, wrapped.facts])
 
     def test_tags(self):
         """The tags of the version that is read decide, also for a copy and for the chunks of a large file."""
@@ -222,18 +216,12 @@ class McTests(RightsCase):
         self.assertEqual([*self.get("list-access-keys-bulk?all=true&listType=all", ANN)], ["ann"])
 
     def test_entities(self):
-        """`mc admin policy entities` shows what a user has from groups, and works where servers have no groups."""
-
-        async def unknown(users):
-            raise UnknownRequest("upgrade")
-
+        """`mc admin policy entities` shows what a user has from groups."""
         self.do(self.users.add("bob"))
         self.do(self.users.change_group("team", add=["bob"], attach=["readonly"], create=True))
         call = "idp/builtin/policy-entities?user=bob"
         expected = {"user": "bob", "policies": [], "memberOfMappings": [{"group": "team", "policies": ["readonly"]}]}
         self.assertEqual(self.get(call, self.keys)["userMappings"], [expected])
-        self.patch(Users, "groups", unknown)
-        self.assertEqual(self.get(call, self.keys)["userMappings"], [])
 
 
 class KeyTests(RightsCase):

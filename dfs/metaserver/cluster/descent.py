@@ -16,7 +16,7 @@ from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.limits import MAX_META_MEMBERS
-from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage, Run, have_parted
+from dfs.protocol.lineage import Lineage, Run, have_parted
 from dfs.raft.node import RaftNode
 
 MARK = b"\xff"
@@ -59,7 +59,7 @@ class Descent:
     def announce(self, connection: IConnection) -> bool:
         """Call it before each message.  Returns whether that may be sent."""
         standing = self._raft.term_and_lead, self._last_run()
-        if self._told.get(connection) != standing and connection.peer.level >= LINEAGE_LEVEL:
+        if self._told.get(connection) != standing:
             status = self._raft.status()
             told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
             if not connection.send(MARK + _CODEC.encode(told)):
@@ -74,7 +74,7 @@ class Descent:
             self._hear(connection, payload)
         theirs = self._heard.get(connection)
         if theirs is None:
-            return bool(connection.peer.level < LINEAGE_LEVEL)
+            return False
         if theirs.has_runs and theirs.runs[-1] != self._last_run() and have_parted(self._lineage(), theirs):
             if name in self.parted or len(self.parted) < MAX_META_MEMBERS:
                 self.parted[name] = theirs

@@ -44,8 +44,8 @@ def limit(leader: Leader, head: Head) -> Limit | None:
 
 
 async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -> int:
-    """Returns how many have ended.  The cause is not recorded while a member of 0.4.0 is left.  Raises DFSError."""
-    command = PurgeTrash(files, True, cause if leader.feature_level.has(7) else None)
+    """Returns how many have ended.  Raises DFSError."""
+    command = PurgeTrash(files, True, cause)
     return (await leader.services.database.propose(command, Changed)).count
 
 

@@ -10,7 +10,6 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.mirrors import list_mirrors
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
-from dfs.protocol.lineage import LINEAGE_LEVEL
 from dfs.protocol.rights.judge import Principal
 
 
@@ -49,8 +48,6 @@ class MirrorRequests:
             who = f"{mirror.user} and admins" if mirror.user else "admins"
             raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")
         leader = self._leading()
-        if request.step is m.MirrorStep.WAIT and not leader.feature_level.has(LINEAGE_LEVEL):
-            raise BadRequest("some metadata servers are too old to let a mirror wait", "upgrade them first")
         if request.step in (m.MirrorStep.BEGIN, m.MirrorStep.RENEW) and leader.is_forked:
             message = f"the mirror {request.name} waits, because the cluster's history has forked"
             raise PreconditionFailed(message, "`dfs status` shows an admin how to choose a side")

@@ -15,16 +15,15 @@ from twisted.python.failure import Failure
 
 from dfs.metaserver.apply.chunks.stripes import check_commit
 from dfs.metaserver.apply.commands import CreateStoredFiles
-from dfs.metaserver.cluster.feature_level import has_level
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.reserved import ReservedRequests
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest
+from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.interfaces import INeighbour, PeerInfo, SharedReplica
-from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, SHARED_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.redundancy import Scheme, ShardLabel
 from dfs.protocol.values import PIECE, ChunkRef, Description, FileId, Label, NodeState, Target, label_name
 
@@ -62,8 +61,7 @@ class NeighbourRequests:
         return answer
 
     def _are_here(self, targets: Sequence[Target]) -> bool:
-        is_here = bool(targets) and all((self._cluster, target.name) in self._servers for target in targets)
-        return is_here and has_level(self._services.identities, SHARED_LEVEL)
+        return bool(targets) and all((self._cluster, target.name) in self._servers for target in targets)
 
     def _located(self, file: m.OpenedFile) -> m.OpenedFile:
         info, chunk = file.info, file.chunk
@@ -95,8 +93,6 @@ class NeighbourRequests:
             raise BadRequest(f"a batch must have a chunk of its size for each file, and at most {MAX_MEDIUM} bytes")
         for chunk in request.chunks:
             _check(chunk, scheme)
-        if not leader.feature_level.has(SHARED_LEVEL):  # a stream is quicker than asking the members
-            raise UnknownRequest("not every metadata server is known to support this request")
         batch, ids, chunks = await self._reserved.grant(leader, request), [0] * len(sizes), []
         for at, (reserved, generation) in batch.files.items():
             ids[at], upload = reserved.file_id, reserved.upload

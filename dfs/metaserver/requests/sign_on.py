@@ -50,8 +50,7 @@ class SignOnRequests:
     def _with_revisions(self, provider: m.Provider, former: m.Provider | None) -> m.Provider:
         """Number the rules that those who are signed in by the ``former`` rules were not tried against."""
         known = {rule.condition: rule.revision for rule in former.rules} if former else {}
-        is_counted = former is not None and self._leading().feature_level.has(7)
-        revision = max(self._services.wall_ms(), max(known.values(), default=0) + 1) if is_counted else 0
+        revision = max(self._services.wall_ms(), max(known.values(), default=0) + 1) if former else 0
         rules = tuple(evolve(rule, revision=known.get(rule.condition, revision)) for rule in provider.rules)
         return evolve(provider, rules=rules)
 
@@ -62,7 +61,6 @@ class SignOnRequests:
         """Issue a temporary key, which expires no later than the caller's key."""
         self._leading()
         accounts = await self._accounts()
-        await self._check_level(request.wish)
         key = self._new(request.key, user.name, request.wish, MAX_LIFETIME_MS)
         if request.token:
             asking = session_tokens.read(request.token)
@@ -82,14 +80,8 @@ class SignOnRequests:
             raise BadRequest("the name of a person must begin with that of the provider")
         wish = request.wish or m.KeyWish(provider.lifetime_ms)
         reach = Reach.FILES if request.wish else Reach.ADMIN if user.admin else Reach.SIGN_IN
-        await self._check_level(wish)
         key = self._new(parent.info.number, person.name, wish, provider.lifetime_ms)
         return self._issue(evolve(key, reach=reach, person=person))
-
-    async def _check_level(self, wish: m.KeyWish) -> None:
-        """An older member could not read a token with statements."""
-        if wish.policy and wish.policy.statements:
-            await self._leading().feature_level.require(7)
 
     def _new(self, parent: int, user: str, wish: m.KeyWish, longest_ms: int) -> TemporaryKey:
         if wish.lifetime_ms > longest_ms:

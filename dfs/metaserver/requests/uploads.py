@@ -30,7 +30,6 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, NotReady, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_PLACEMENTS
-from dfs.protocol.lineage import LINEAGE_LEVEL
 from dfs.protocol.messages import (
     Done,
     FileInfo,
@@ -152,7 +151,7 @@ class UploadRequests:
     async def commit(self, request: m.CommitFile) -> FileInfo:
         leader = self._leading()
         upload = await self._upload(request.file_id) if leader.is_backing_up else None
-        is_backup = upload is not None and upload.part == m.BACKUP_PART and leader.feature_level.has(LINEAGE_LEVEL)
+        is_backup = upload is not None and upload.part == m.BACKUP_PART
         command = filled(commands.CommitFile, request, wall_ms=self._services.wall_ms(), is_backup=is_backup)
         file = await self._database.propose(command, FileInfo)
         leader.leases.ended(file.file_id)

@@ -11,7 +11,7 @@ a cut, it was only overloaded, and is endured twice as long from then on.
 
 The disks of a machine mostly hang together.  After one is cut, each that has not been heard since gets less time.
 
-Rejected: more frequent pings by the server, which 0.4.0 does not send; and a question on the waiting connection,
+Rejected: more frequent pings by the server, which older ones do not send; and a question on the waiting connection,
 which the server does not read while its disk is behind.
 """
 

@@ -304,7 +304,7 @@ class Connection(Protocol):
         if self._port.closing:
             return fail(self._gone())
         try:
-            return self._asked.ask(self._asked.new_id(), wire.for_server(request, self.peer.level), timeout)
+            return self._asked.ask(self._asked.new_id(), request, timeout)
         except DFSError as error:
             return fail(error)
 

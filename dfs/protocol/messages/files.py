@@ -110,7 +110,7 @@ class Placement:
     file's name (dfs.protocol.values.label_note).
 
     With a ``scheme`` the targets are those of the shards, by position, and the writer sends each its own.  It
-    commits their fast hashes only if ``takes_fast_hashes``.  A leader of 0.4.0 leaves that out below level 6."""
+    commits their fast hashes only if ``takes_fast_hashes``."""
 
     index: U32
     generation: Generation

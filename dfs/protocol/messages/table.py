@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from attrs import evolve, field, frozen
+from attrs import field, frozen
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import at_level
@@ -465,11 +465,6 @@ def for_level(answer: object, level: int) -> object:
     """The answer without the fields that a peer of this feature level does not know.  Fields up to level 4 are only set
     when the request asks for them.  A handler refuses an older peer itself where a missing field would mislead it."""
     return at_level(_CODECS[_CODES[type(answer)]].layout, answer, max(level, 4))
-
-
-def for_server(request: object, level: int) -> object:
-    """A server of 0.4.0 would refuse a request that comes with facts, and has no condition that needs them."""
-    return evolve(request, facts=None) if level < 7 and isinstance(request, m.AsUser) else request
 
 
 def decode(code: int, body: bytes) -> Any:

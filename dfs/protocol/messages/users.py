@@ -430,8 +430,7 @@ class AsUser:
     """A gateway asks in the name of a key's user, or with None of a guest: the request of ``code``, whose bytes are
     the joined ``pieces``.  The answer is that request's.
 
-    A code above 255 is sent as code 0, and the bytes begin with the real code as a u16.  A server of 0.4.0 answers that
-    with UnknownRequest, as it would answer the request itself."""
+    A code above 255 is sent as code 0, and the bytes begin with the real code as a u16."""
 
     key: U64 | None
     code: U8

@@ -157,7 +157,7 @@ class Principal:
 
     @classmethod
     def of(cls, access: Access) -> Principal:
-        """The principal that ``whoami`` describes.  A server of 0.4.0 sends no layers."""
+        """The principal that ``whoami`` describes.  That of an admin comes without layers."""
         user = access.user
         permits = of_policy(NamedPolicy("", user.allowed, user.denied), f"a policy of {user.name}")
         return cls(user, map(Rules, access.layers or [Layer(user.name, (*of_rules(user), *permits))]))

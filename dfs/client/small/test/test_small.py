@@ -18,7 +18,6 @@ from dfs.protocol.errors import (
     FileExists,
     FileNotFound,
     NoSpace,
-    UnknownRequest,
     UploadGone,
 )
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_STRANGER_BODY, MAX_TOGETHER
@@ -128,12 +127,6 @@ class SmallFileTests(SynchronousTestCase):
         self.assertEqual((result.size, result.chunks), (1, 1))
         self.assertEqual(self.metadata.of(m.CreateUpload), [])
         self.assertEqual(self.content("a"), b"1")
-
-    def test_empty_during_an_upgrade(self) -> None:
-        """A leader of 0.4.0 gets an empty file as a stream (S39)."""
-        self.metadata.faults = {m.StoreFiles: [UnknownRequest("not yet")]}
-        self.all_of({"a": b""})
-        self.assertEqual(self.content("a"), b"")
 
     def test_commit_is_refused(self) -> None:
         """An upload that was deleted meanwhile is not acknowledged with those beside it, and is given up (S36)."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dfs.client.base import BaseClient
 from dfs.client.sync.mirror.state import State
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import waiting
@@ -16,11 +15,8 @@ from dfs.runtime.errors import CommandFailed
 
 
 async def lineage_of(client: BaseClient) -> Lineage | None:
-    """None while the cluster has servers of 0.4.0."""
-    try:
-        lineage = (await client.monitor.lineage()).lineage
-    except UnknownRequest:
-        return None
+    """The cluster's lineage, or None if it has begun no run yet."""
+    lineage = (await client.monitor.lineage()).lineage
     return lineage if lineage.has_runs else None
 
 
@@ -31,8 +27,8 @@ def may_be_newer(state: State, mirror: Mirror, served: Lineage | None) -> bool:
         return False
     if state.source_position is not None:
         return served is None or not contains(served, state.source_position)
-    if is_anew:  # servers of 0.4.0 do not tell a confirmation, after which stamps may be lower too
-        return served is not None and state.added > mirror.added
+    if is_anew:
+        return state.added > mirror.added
     is_later = state.position_ms > max(mirror.position_ms, mirror.round_ms)
     return state.position > max(mirror.position, mirror.round) or is_later
 
@@ -46,8 +42,5 @@ async def check_descent(client: BaseClient, name: str, state: State | None) -> L
     if state is None or not may_be_newer(state, mirror, served):
         return served
     refusal = waiting(name)
-    if served is None:  # such servers cannot record it
-        hint = "fetch what you miss from the target, then run the command once with --once --take-over"
-        raise CommandFailed(refusal.message, hint)
     await client.mirrors.move(mirror, 0, MirrorStep.WAIT)
     raise CommandFailed(refusal.message, refusal.hint)

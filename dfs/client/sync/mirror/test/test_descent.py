@@ -4,12 +4,10 @@ import json
 
 from dfs.cli import mirror as command
 from dfs.cli.errors import CommandFailed
-from dfs.client.admin.monitor import Monitor
 from dfs.client.api import ClientOptions, connect
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_rounds import CHECK, NEW, MirrorCase
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, ProblemKind
 from dfs.simulation.cluster.cluster import SimulatedCluster
@@ -99,18 +97,6 @@ class PutBackTests(TwoClustersCase):
         self.put_back(image)
         self.world.run(60.0)
         self.assert_waits()
-
-    def test_servers_without_lineages(self):
-        """The mirror works, and refuses a target that is ahead until it is taken over (S88)."""
-
-        async def unknown(monitor):
-            raise UnknownRequest("upgrade")
-
-        self.patch(Monitor, "lineage", unknown)
-        self.put_back(self.lose_a_round())
-        self.assertIn("--take-over", self.assertRaises(CommandFailed, self.round).hint)
-        self.mirror("run m dfs:b --from reader --once --take-over")
-        self.assertEqual(self.copy(), b"old")
 
     def test_open_fork(self):
         """No round begins until the owner has chosen (S88)."""
