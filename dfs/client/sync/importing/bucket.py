@@ -25,7 +25,7 @@ from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
 from dfs.client.sync.s3 import FromBucket
-from dfs.protocol.messages import MOVE_NOTE, Rule, Versioning
+from dfs.protocol.messages import MOVE_NOTE, ExpiryRule, Rule, Versioning
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Provenance
 from dfs.runtime.units import format_size
@@ -40,18 +40,22 @@ class BucketImport:
     whole bucket fails.
 
     :param made_ms: when the bucket was made at the source, or 0.
+    :param deployment: the id of the MinIO that has it, or "".
     :ivar totals: of the survey, and later of the comparison.
     :ivar echoes: the source's settings by which erasing there would reach others.
     :ivar erased: how many versions a move has erased at the source.
     """
 
-    def __init__(self, route: FromBucket, made_ms: int, options: ImportOptions, observer: ImportObserver) -> None:
+    def __init__(
+        self, route: FromBucket, made_ms: int, deployment: str, options: ImportOptions, observer: ImportObserver
+    ) -> None:
         self._route, self._options, self._observer = route, options, observer
         self._client, self._folder, self.name = route.client, route.prefix, route.bucket.name
         self._record = ImportRecord(int.from_bytes(route.runtime.entropy(8)) or 1, made_ms)
         self._source = SourceBucket(route.bucket, False, False)
         self._wanted: list[tuple[Setting[Any], Any]] = []
-        self._surveyed_as: Versioning | None = None  # the record's ``moved``, when this run began
+        self._surveyed = self._record  # as it was when this run began
+        self._identity = _digest((deployment, made_ms))
         self._mode: Versioning | None = None  # at the source, or before its move
         self._exists = self._follows = False
         self.scheme = Scheme.copies(1)
@@ -60,8 +64,13 @@ class BucketImport:
 
     @property
     def is_moved(self) -> bool:
-        """Whether a move of it has begun, now or earlier."""
+        """Whether a move into its folder has ever begun, from any source."""
         return self._record.moved is not None
+
+    @property
+    def is_half_moved(self) -> bool:
+        """Whether a move of this very bucket has begun, and has not ended."""
+        return self._record.moving == self._identity
 
     async def survey(self, default: Scheme) -> None:
         """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
@@ -75,9 +84,10 @@ class BucketImport:
         if not is_bucket_name(self.name):
             self._observer.warn(f"S3 clients will not see {self.name} among the buckets", "`dfs mv` can rename it")
         self._record = evolve(record, made_ms=made_ms or record.made_ms)
-        self._surveyed_as = record.moved
+        self._surveyed = record
         await self._read_settings()
         self.totals = found = await (await self._pass()).survey()
+        self._keep_versioning_unless_needed()
         if ImportRecord.of(folder.settings.properties) is None:
             await self._check_own_settings(folder.settings.public.rules(self._folder))
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
@@ -85,8 +95,18 @@ class BucketImport:
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
         if self._options.move:
             steps.append(f"{found.movable:,} with {format_size(found.movable_bytes)} to erase at the source")
+            if found.dropped:
+                key, _ = min(found.dropped)
+                steps.append(f"of which dfs does not keep {len(found.dropped):,} (the first is of {key!r})")
             steps += [f"{found.locked:,} stay there because of locks"] if found.locked else []
         self._observer.tell(f"{self.name}: {', '.join(steps)}")
+
+    def _keep_versioning_unless_needed(self) -> None:
+        """A move leaves versioning on at the source.  The folder gets that only if versions would be lost otherwise."""
+        was_moved = self._surveyed.moved is not None and self._surveyed.made_ms == self._record.made_ms
+        is_needed = self._mode is not None and self.totals.needs_versioning
+        if was_moved and not is_needed:
+            self._wanted = [pair for pair in self._wanted if not isinstance(pair[0], settings.VersioningSetting)]
 
     def decide_on_deletions(self, keeps_trash: bool) -> None:
         """On full disks the owner may have deleted at the source to make room, and the trash would not undo that."""
@@ -124,28 +144,37 @@ class BucketImport:
         if self._options.move and not self._options.dry_run and not (found.differing or found.conflicts):
             found.differing = found.movable  # they are here, but were not erased
             if not found.movable:
+                await self._store_record(evolve(self._record, moving=""))
                 await self._client.users.set_import_note(MOVE_NOTE + self._folder, "")
 
     async def _move(self, advance: Callable[[int], None]) -> None:
-        """The mark is stored before anything changes at the source, and after the last deletions were followed."""
-        if not self.is_moved:
-            if self.totals.gone:
-                await (await self._pass()).copy(None, self._may_delete)
-            await self._store_record(evolve(self._record, moved=self._mode or Versioning.OFF))
+        """The mark is stored after the last deletions were followed, and before anything is erased.
+
+        Versioning is turned on first.  A mark without that would claim that the owner's later versions are the move's.
+        """
+        has_work = self.totals.movable or self.totals.has_work
+        if self.is_moved and not has_work:
+            return
+        if not self.is_moved and self.totals.gone:
+            await (await self._pass()).copy(None, self._may_delete)
+
         await Eraser(self._route.bucket).begin()
-        if self.totals.movable or self.totals.has_work:
+        await self._store_record(evolve(self._record, moved=self._mode or Versioning.OFF, moving=self._identity))
+        if has_work:
             await self._client.users.set_import_note(MOVE_NOTE + self._folder, self._route.bucket.service.url[:100])
+
         self._source = evolve(self._source, has_versions=True)
-        rules = next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
-        may_expire = await self._client.folders.expiry(self._folder) == rules
+        may_expire = await self._client.folders.expiry(self._folder) == self._source_rules
         versions, may_delete = await self._pass(), self._follows or self._options.delete
-        move = BucketMove(self._source, self._route, versions, self._observer, may_expire, may_delete, advance)
+        move = BucketMove(
+            self._source, self._route, versions, self._observer, may_expire, may_delete, self.totals.dropped, advance
+        )
         await move.run(has_copies=bool(self.totals.here_bytes))
         self.erased = move.erased
 
     async def _store_record(self, record: ImportRecord) -> None:
-        self._record = await record.store(self._client, self._folder)
-        if self._record.moved != record.moved:
+        self._record = await record.store(self._client, self._folder, self._record)
+        if self._record.mark != record.mark:
             raise FileExists("another import of it has just begun", "run only one at a time")
 
     @property
@@ -164,18 +193,22 @@ class BucketImport:
         if not (self._options.delete or (self._follows and not so_far.has_many_gone)):
             return False
         record = ImportRecord.of((await self._client.folders.info(self._folder)).settings.properties)
-        return record is not None and record.moved == self._surveyed_as
+        return record is not None and record.mark == self._surveyed.mark
 
     async def _pass(self) -> VersionImport:
         source, folders = self._source, self._client.folders
         past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
         planner = Planner(
             self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
-            self.is_moved, self._options.move,
+            self.is_moved, self._options.move, (self._source_rules or ()) if self._options.move else (),
         )  # fmt: skip
         return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 
     # ---- settings
+
+    @property
+    def _source_rules(self) -> tuple[ExpiryRule, ...] | None:
+        return next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
 
     def _left_out(self, what: str) -> None:
         self._observer.left_out(f"{self.name}: {what}")
@@ -186,16 +219,17 @@ class BucketImport:
         versioning, locking = settings.VersioningSetting(*shared), settings.LockSetting(*shared)
         mode, locks = await versioning.there(), await locking.there()
         self._source = SourceBucket(self._route.bucket, mode is not None, locks is not None)
-        self._mode = mode if self._record.moved is None else self._record.moved or None
+        self._mode = (self._record.moved or None) if self.is_half_moved else mode
         return [(versioning, self._mode), (locking, locks)]
 
     async def _read_settings(self) -> None:
         self._wanted = await self._read_modes(self._left_out)
         for kind in settings.OPTIONAL:
             setting = kind(self._route.bucket, self._client, self._left_out)
+            if self._options.move and isinstance(setting, settings.NotificationSetting):
+                # An error fails the whole bucket: a rule that cannot be read may pass the erasing on too.
+                self.echoes += ["notifications of deletes"] * await setting.tells_of_deletes()
             try:
-                if self._options.move and isinstance(setting, settings.NotificationSetting):
-                    self.echoes += ["notifications of deletes"] * await setting.tells_of_deletes()
                 self._wanted.append((setting, await setting.there()))
             except PermissionDenied:
                 self._left_out(f"{setting.name}, which these keys may not read")
@@ -216,8 +250,7 @@ class BucketImport:
             if rule.rights & ~reduce(or_, (each.rights for each in allowed if rule.prefix.startswith(each.prefix)), 0):
                 message = "it is more public in dfs than at the source, so nothing is copied into it"
                 raise FileExists(message, "make it private with `dfs public`, and import again")
-        rules = wanted.get(settings.LifecycleSetting)
-        if self.totals.expired and await self._client.folders.expiry(self._folder) != rules:
+        if self.totals.expired and await self._client.folders.expiry(self._folder) != self._source_rules:
             message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
             raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")
 

@@ -8,6 +8,9 @@ Names go in batches, each no larger than the room on the disks.  A batch takes t
 4. List the names at the source again.  If one has changed, an application is still running, and the move stops.
 5. Erase the versions by id, the oldest of each name first.
 
+A version is erased only if step 2 has found it in dfs, or if the question before the move has counted it as one that
+dfs does not keep.  A name with any other version stays whole at the source, and is reported.
+
 A kill at any point leaves two things true.  Each version is whole on one side at least.  And the source shows the
 present version of a name or none, never an older one.  Nothing is kept of a batch, so the next run proves anew.
 
@@ -19,13 +22,14 @@ tell a delete marker from no version at all, so both would store such a name.  A
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
 from typing import TypeVar
 
-from attrs import Factory, define, evolve
+from attrs import Factory, define, evolve, frozen
 
 from dfs.client.concurrency import for_each, pause
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, Unavailable
+from dfs.client.health.words import count
 from dfs.client.sync.bucket import Refused, Replaced
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.listing import SourceVersion
@@ -63,20 +67,31 @@ class _Batch:
     cost: int = 0
 
 
+@frozen
+class _Proof:
+    """The ``versions`` of a key that may be erased, oldest first, once their ``copies`` are read back and whole."""
+
+    key: str
+    versions: list[SourceVersion]
+    copies: Sequence[Copy]
+
+
 class BucketMove:
     """The folder must be marked as moved, and the source's versioning be on.
 
     :param may_expire: the source's own rules delete the versions that dfs leaves out as expired.
     :param may_delete: what was deleted at the source since the move began is deleted here too.
+    :param may_drop: the key and fingerprint of each version that the owner has agreed to erase without a copy.
     :ivar erased: how many versions so far.
     """
 
     def __init__(
         self, source: SourceBucket, route: FromBucket, versions: VersionImport, observer: ImportObserver,
-        may_expire: bool, may_delete: bool, advance: Callable[[int], None],
+        may_expire: bool, may_delete: bool, may_drop: Container[tuple[str, int]], advance: Callable[[int], None],
     ) -> None:  # fmt: skip
         self._source, self._route, self._versions, self._observer = source, route, versions, observer
         self._may_expire, self._may_delete, self._advance = may_expire, may_delete, advance
+        self._may_drop = may_drop
         self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
         self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
         self._token = route.runtime.entropy(8).hex()
@@ -128,8 +143,8 @@ class BucketMove:
 
     async def _move(self, batch: _Batch) -> bool:
         """Returns False if the disks took less than they had promised."""
-        proven: dict[str, Name] = {}
-        weak: list[tuple[Name, Sequence[Copy]]] = []
+        proven: dict[str, list[SourceVersion]] = {}
+        weak: list[_Proof] = []
         full: list[str] = []
 
         async def copy(name: Name) -> None:
@@ -137,11 +152,11 @@ class BucketMove:
                 name = evolve(name, ours=await self._versions.ours(name.key))
                 await self._check_turn()
             try:
-                if not full and (copies := await self._copy(name)) is not None:
-                    if await self._versions.read_back(copies):
-                        proven[name.key] = name
+                if not full and (proof := await self._copy(name)):
+                    if await self._versions.read_back(proof.copies):
+                        proven[proof.key] = proof.versions
                     else:
-                        weak.append((name, copies))
+                        weak.append(proof)
             except (ClusterFull, FileTooLarge):
                 full.append(name.key)
             except Unavailable:
@@ -152,10 +167,10 @@ class BucketMove:
                 self._fail(name.key, error)
 
         async def heal() -> str:
-            while weak and await self._versions.are_whole(weak[-1][1]):
-                name, _ = weak.pop()
-                proven[name.key] = name
-            return f"all copies or shards of {self._route.prefix}{weak[-1][0].key}" if weak else await self._look()
+            while weak and await self._versions.are_whole(weak[-1].copies):
+                proof = weak.pop()
+                proven[proof.key] = proof.versions
+            return f"all copies or shards of {self._route.prefix}{weak[-1].key}" if weak else await self._look()
 
         await for_each(self._reactor, _each_of(batch.names), copy, self._route.options.small_files)
         self._room = 0 if full else max(0, self._room - batch.cost)
@@ -165,32 +180,43 @@ class BucketMove:
             await self._erase(await self._unchanged(batch.after, proven))
         return not full
 
-    async def _copy(self, name: Name) -> Sequence[Copy] | None:
-        """Returns the copies of the name's versions, or None if it has to stay at the source."""
+    async def _copy(self, name: Name) -> _Proof | None:
+        """Copy what is missing of a name.  Returns None if it has to stay at the source.  Raises Refused."""
         plan = await self._versions.plan(name)
         if plan.gone and not self._may_delete:  # move the object that lies below the delete marker
-            name = evolve(name, theirs=[each for each in name.theirs if each.size is not None])
-            plan = await self._versions.plan(name)
+            objects = [each for each in name.theirs if each.size is not None]
+            plan = await self._versions.plan(evolve(name, theirs=objects))
         if plan.conflict:  # the survey or the comparison tells it
             return None
         if plan.expired and not self._may_expire:
             raise Refused("lifecycle rules that only dfs has would delete it", "remove them with `dfs expire`")
         copies = await self._versions.carry_out(name, plan, self._advance)
-        return None if plan.is_locked else copies
+        if plan.is_locked:
+            return None
 
-    async def _unchanged(self, after: str, proven: dict[str, Name]) -> list[Name]:
+        stored = [copy.original for copy in copies] + await self._versions.stored_markers(name.key, plan.kept)
+        here = {each.fingerprint for each in stored}
+        erasable = [
+            each for each in name.theirs if each.fingerprint in here or (each.key, each.fingerprint) in self._may_drop
+        ]
+        if unproven := len(name.theirs) - len(erasable):
+            message = f"it stays at the source, because dfs lacks {count(unproven, 'version')} of it"
+            raise Refused(message, "run the same command again, which counts what dfs does not keep and asks")
+        return _Proof(name.key, erasable, copies)
+
+    async def _unchanged(self, after: str, proven: dict[str, list[SourceVersion]]) -> list[Name]:
         """The uploads are listed first, so each is either among them or has ended before the second listing."""
         unfinished, last, same = await self._eraser.unfinished(), max(proven), set()
         async for theirs in self._source.keys(after):
             self._check_quiet(theirs)
-            if (key := theirs[0].key) in proven and theirs == proven[key].theirs:
+            if (key := theirs[0].key) in proven and theirs == proven[key]:
                 same.add(key)
             if key >= last:
                 break
         found = []
-        for key, name in proven.items():
-            theirs = name.theirs if key in same else await self._source.versions(key)
-            if theirs and theirs != name.theirs[-len(theirs) :]:
+        for key, erasable in proven.items():
+            theirs = erasable if key in same else await self._source.versions(key)
+            if theirs and theirs != erasable[-len(theirs) :]:
                 raise self._still_written(key)
             if key in unfinished and any(each.is_null for each in theirs):
                 self._fail(key, Refused("an upload could still replace it", "end that with `mc rm --incomplete`"))

@@ -31,6 +31,9 @@ class Plan:
     :ivar replaced: to be erased once that is done.
     :ivar gone: the source has deleted them.
     :ivar expired: how many versions are not here because a rule of expiry deletes them.
+    :ivar dropped: the source's versions that dfs does not keep on purpose.  They have expired, or were replaced or
+        deleted in a bucket that has versions only for the time of its move.  One that is overdue only by a rule that
+        has not been imported yet is among the ``kept`` ones too.
     :ivar is_own: the source does not have the name, and it was written to dfs.
     :ivar is_locked: one of the source's versions is, so a move leaves them all there.
     """
@@ -44,6 +47,17 @@ class Plan:
     is_own: bool = False
     conflict: str = ""
     is_locked: bool = False
+    dropped: tuple[SourceVersion, ...] = ()
+
+    @property
+    def kept(self) -> tuple[SourceVersion, ...]:
+        """The source's versions that dfs has once the steps are taken."""
+        return (*(original for original, _ in (*self.same, *self.outdated)), *self.missing)
+
+    @property
+    def erasable(self) -> set[SourceVersion]:
+        """The source's versions that a move would erase, unless one is locked."""
+        return {*self.kept, *self.dropped}
 
     @property
     def has_steps(self) -> bool:
@@ -55,11 +69,12 @@ class Planner:
     """
     Plans the import of each name's versions.
 
-    :ivar has_versions, has_locks: of the bucket at the source.
+    :ivar has_versions, has_locks: of the bucket at the source, as they were before its move if that has not ended.
     :ivar rules: of expiry, as they are in force here.
     :ivar force: the source wins each conflict.
-    :ivar is_moved: a move has begun, so what the source lacks was not deleted.  ``has_versions`` is as it was before.
-    :ivar will_move: the plans are those of a first move, which follows deletions before it begins.
+    :ivar is_moved: a move has begun, so what the source lacks was not deleted.
+    :ivar will_move: the plans are those of a move.  A first one follows deletions before it begins.
+    :ivar source_rules: of expiry, which the import makes here once it has copied.
     """
 
     folder: str
@@ -70,6 +85,7 @@ class Planner:
     force: bool = False
     is_moved: bool = False
     will_move: bool = False
+    source_rules: tuple[ExpiryRule, ...] = ()
 
     def fingerprint(self, version: Version | FileInfo) -> int | None:
         """The source's fingerprint of a version, or None unless this import stored it."""
@@ -85,12 +101,18 @@ class Planner:
         imported = {self.fingerprint(each) for each in ours}
         if self.is_moved and not theirs:
             return Plan(is_own=imported == {None})
+
+        superseded: Sequence[SourceVersion] = ()
         if self.is_moved and not self.has_versions:  # the move has turned it on, so older versions were replaced
             if theirs[-1].size is None:
                 deleted = {each.fingerprint for each in theirs}
-                return Plan(gone=tuple(each for each in ours if self.fingerprint(each) in deleted))
+                gone = tuple(each for each in ours if self.fingerprint(each) in deleted)
+                return Plan(gone=gone, dropped=tuple(theirs))
+            superseded = theirs[:-1]
             theirs = theirs[-1:]
-        expired = self._expired(theirs, now_ms) - imported
+
+        expired = self._expired(self.rules, theirs, now_ms) - imported
+        overdue = expired | self._expired(self.source_rules, theirs, now_ms)
         matched, missing, rest = self._match([each for each in theirs if each.fingerprint not in expired], ours)
         if self.is_moved and not missing:  # applications may have gone on here, above what stayed at the source
             below = ours[: ours.index(matched[-1][1])] if matched else ()
@@ -115,6 +137,7 @@ class Planner:
             tuple(each for each in rest if self.fingerprint(each) not in there and not self.is_moved),
             len(expired),
             is_locked=any(each.mutable and _is_locked(each.mutable.lock, now_ms) for each in theirs),
+            dropped=(*superseded, *(each for each in theirs if each.fingerprint in overdue)),
         )
         conflict = "" if self.force else self._conflict(plan, theirs, ours, written, former, now_ms)
         return Plan(conflict=conflict) if conflict else plan
@@ -167,10 +190,10 @@ class Planner:
         rule = first_to_expire(self.rules, below.name, below.info.size, below.info.properties)
         return rule is not None and marker.changed_ms + SLACK_MS >= below.info.created_ms + rule.after_ms
 
-    def _expired(self, theirs: Sequence[SourceVersion], now_ms: int) -> set[int]:
-        """The fingerprints of the source's versions that the expiry rules erase."""
+    def _expired(self, rules: Sequence[ExpiryRule], theirs: Sequence[SourceVersion], now_ms: int) -> set[int]:
+        """The fingerprints of the source's versions that these rules erase."""
         name = self.folder + theirs[0].key if theirs else ""
-        if not (rules := [rule for rule in self.rules if rule.enabled and name.startswith(rule.prefix)]):
+        if not (rules := [rule for rule in rules if rule.enabled and name.startswith(rule.prefix)]):
             return set()
         found, latest = set(), theirs[-1]
         for rank, (newer, older) in enumerate(pairwise(reversed(theirs)), 1):

@@ -15,19 +15,25 @@ KEY, MOVED_KEY = "dfs.import", "dfs.move"
 """A move keeps the record under the second key.  So 0.4.0, which would follow its erasing, takes the files for
 dfs's own."""
 
+MOVING = "moving"
+"""It is written like the hash of a setting, so that 0.5.0 can read the record."""
+
 
 @frozen
 class ImportRecord:
     """:ivar import_id: the imported versions have it in their Provenance.
     :ivar made_ms: when the bucket was made at the source, or 0.  Unlike an address, that does not change.
     :ivar settings: by name, a hash of each setting as it was last imported.
-    :ivar moved: the source's versioning before a move began, and None until then.  It stays for good.
+    :ivar moved: the source's versioning before the latest move, and None until a move begins.  That it is set stays
+        for good, because dfs then has files that no source has.  Its value counts only while ``moving``.
+    :ivar moving: identifies the source bucket whose move has begun and not ended, or is "".
     """
 
     import_id: int
     made_ms: int
     settings: Mapping[str, str] = Factory(dict)
     moved: Versioning | None = None
+    moving: str = ""
 
     @classmethod
     def of(cls, properties: Properties | None) -> ImportRecord | None:
@@ -35,22 +41,29 @@ class ImportRecord:
         if not (found := re.fullmatch(r"1 ([0-9a-f]{16}) ([0-9]{1,19})((?: \w+=\w+)*)(?: moved (\w+))?", text)):
             return None
         settings = dict(re.findall(r"(\w+)=(\w+)", found[3]))
-        return cls(int(found[1], 16), int(found[2]), settings, Versioning.__members__.get(found[4] or ""))
+        moving = settings.pop(MOVING, "")
+        return cls(int(found[1], 16), int(found[2]), settings, Versioning.__members__.get(found[4] or ""), moving)
 
     def __str__(self) -> str:
-        hashes = (f" {name}={digest}" for name, digest in sorted(self.settings.items()))
+        values = {**self.settings, MOVING: self.moving}
+        hashes = (f" {name}={digest}" for name, digest in sorted(values.items()) if digest)
         moved = "" if self.moved is None else f" moved {self.moved.name}"
         return f"1 {self.import_id:016x} {self.made_ms}{''.join(hashes)}{moved}"
 
-    async def store(self, client: BaseClient, folder: str) -> ImportRecord:
+    @property
+    def mark(self) -> tuple[Versioning | None, str]:
+        """All that the record says about moves."""
+        return self.moved, self.moving
+
+    async def store(self, client: BaseClient, folder: str, last_read: ImportRecord) -> ImportRecord:
         """
         Save this record in the folder's properties.  Returns the folder's record, which is another one if a second
-        import or a move has begun at the same time.
+        import has begun, or if a move has begun or ended, since ``last_read``.
         """
         former = (await client.folders.info(folder)).settings.properties or Properties()
         if (there := ImportRecord.of(former)) and (there == self or there.import_id != self.import_id):
             return there
-        if there and there.moved not in (None, self.moved):
+        if there and there.mark not in (last_read.mark, self.mark):
             return there
         values = {KEY: None, KEY if self.moved is None else MOVED_KEY: str(self)}
         await client.folders.set_properties(folder, former.changed(values), former)

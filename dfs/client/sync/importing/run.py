@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from attrs import evolve
@@ -58,6 +58,28 @@ async def run_import(
             if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
                 raise
             raise type(error)(error.message, error.hint.replace(ADDRESS, "check the address")) from error
+
+
+def _deployment_in(info: bytes) -> str:
+    """MinIO's id, which stays when its address changes, or ""."""
+    found = re.search(rb'"deploymentID": ?"([\w-]{1,64})"', info)
+    return found[1].decode() if found else ""
+
+
+def _question(buckets: Sequence[BucketImport], length: str) -> str:
+    """What the owner agrees to before a move that takes so long."""
+    versions = count(sum(each.totals.movable for each in buckets), "version")
+    size = format_size(sum(each.totals.movable_bytes for each in buckets))
+    sentences = [f"the move erases {versions} with {size} in MinIO, and the only way back is a copy"]
+    if dropped := sum(len(each.totals.dropped) for each in buckets):
+        why = "expired by a lifecycle rule, or replaced or deleted since this move began"
+        sentences.append(f"Of those, dfs will not keep {dropped:,}: {why}")
+    sentences.append(
+        "First stop every job that mirrors MinIO, such as `mc mirror --remove` or `rclone sync`: it would erase its "
+        "backup too"
+    )
+    sentences.append(f"The applications of {listed([each.name for each in buckets])} must pause for about {length}")
+    return ". ".join(sentences)
 
 
 class _Import:
@@ -130,9 +152,11 @@ class _Import:
             raise FileNotFound(f"these keys see no bucket at {service.url}", "check both, or name one with --bucket")
         if made and service.is_minio:
             await service.probe_cors()
+        deployment = await self._deployment_id() if service.is_minio else ""
         for name in dict.fromkeys(options.buckets or made):
             route = FromBucket(self._client, options.transfer, self._runtime, f"{name}/", Bucket(service, name, ""))
-            self._buckets.append(BucketImport(route, max(0, made.get(name) or 0), options, self._observer))
+            made_ms = max(0, made.get(name) or 0)
+            self._buckets.append(BucketImport(route, made_ms, deployment, options, self._observer))
         return set(made)
 
     async def _each(self, step: Callable[[BucketImport], Awaitable[None]]) -> None:
@@ -159,6 +183,15 @@ class _Import:
 
         return await self._service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}info")
 
+    async def _deployment_id(self) -> str:
+        """Ask for MinIO's id.  It is "" for keys that are not those of an admin."""
+        from dfs.client.sync.bucket import UNANSWERED
+
+        try:
+            return _deployment_in(await self._info())
+        except UNANSWERED:  # a move and the import of users ask again, and report it
+            return ""
+
     async def _prepare_move(self, health: Health, space: Space, cost: int, confirm: Confirm | None) -> None:
         """Refuse a move that could lose files or could not end, and ask."""
         if not self._service.is_minio:
@@ -181,15 +214,12 @@ class _Import:
         buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
         totals = [bucket.totals for bucket in buckets]
         size, versions = sum(each.movable_bytes for each in totals), sum(each.movable for each in totals)
-        if not any(bucket.is_moved and bucket.totals.movable for bucket in buckets):  # its room may be on its way back
+        if not any(bucket.is_half_moved and bucket.totals.movable for bucket in buckets):  # its room may be on its way back
             at_once = max(each.largest for each in totals) + sum(each.locked_cost for each in totals)
             space.check_move(drives, cost, at_once, sum(each.here_bytes for each in totals), size)
         waits = FREES_EVERY * (cost // max(space.room(), *(each.largest for each in totals), 1))
         length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
-        consequence = (
-            f"the move erases {count(versions, 'version')} with {format_size(size)} in MinIO, and the only way back "
-            f"is a copy. The applications of {listed([each.name for each in buckets])} must pause for about {length}"
-        )
+        consequence = _question(buckets, length)
         if self._options.dry_run:
             self._observer.tell(sentence_of(consequence))
         elif confirm:
@@ -204,9 +234,8 @@ class _Import:
             return
         try:
             archive = await service.document("minio", {}, MAX_ARCHIVE, f"{ADMIN_API}export-iam")
-            info = await self._info()
-            deployment = re.search(rb'"deploymentID": ?"([\w-]{1,64})"', info)  # it stays when the address changes
-            origin = f"minio {deployment[1].decode()}" if deployment else "minio"
+            deployment = _deployment_in(await self._info())
+            origin = f"minio {deployment}" if deployment else "minio"
             root = await service.run(service.access_key)
             report = await import_users(self._client, archive, dry_run=self._options.dry_run, root=root, origin=origin)
         except Unavailable:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, TypeVar
 
-from attrs import define, evolve, frozen
+from attrs import Factory, define, evolve, frozen
 from xxhash import xxh3_128
 
 from dfs.client.concurrency import for_each, locked
@@ -48,6 +48,9 @@ T = TypeVar("T")
 MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
 """More deletions in a bucket need --delete.  Its owner may be making room at the source."""
 
+MAX_DROPPED = 100_000
+"""One move of a bucket erases about so many versions that dfs does not keep.  The names with more stay for the next one."""
+
 
 @define
 class Totals:
@@ -58,6 +61,8 @@ class Totals:
     :ivar cost: what the missing versions would take on the disks.
     :ivar largest: the highest cost of one name, and ``locked_cost`` that of all names with a locked version.
     :ivar movable: the source's versions that a move would erase, and ``locked`` those that it would leave.
+    :ivar dropped: the key and fingerprint of each movable version that dfs does not keep.
+    :ivar needs_versioning: a missing version is not the null version.
     :ivar here_bytes: of the movable names that need no copy.
     :ivar unlisted: how many imported names the source still serves, but no longer lists.
     """
@@ -81,6 +86,8 @@ class Totals:
     differing: int = 0
     unlisted: int = 0
     an_unlisted_key: str = ""
+    dropped: set[tuple[str, int]] = Factory(set)
+    needs_versioning: bool = False
 
     def add(self, plan: Plan, scheme: Scheme) -> None:
         self.same += len(plan.same)
@@ -88,12 +95,17 @@ class Totals:
         self.missing += len(plan.missing)
         self.missing_bytes += sum(each.size or 0 for each in plan.missing)
         self.cost += (cost := sum(cost_of(each.size or 0, scheme) for each in plan.missing))
-        sizes = [each.size or 0 for each in (*plan.missing, *(pair[0] for pair in (*plan.same, *plan.outdated)))]
+        self.needs_versioning |= any(not each.is_null for each in plan.missing)
+
+        sizes = [each.size or 0 for each in plan.erasable]
         if plan.is_locked:
             self.locked, self.locked_cost = self.locked + len(sizes), self.locked_cost + cost
         else:
             self.movable, self.movable_bytes = self.movable + len(sizes), self.movable_bytes + sum(sizes)
             self.largest, self.here_bytes = max(self.largest, cost), self.here_bytes + sum(sizes) * (not cost)
+            if len(self.dropped) < MAX_DROPPED:
+                self.dropped.update((each.key, each.fingerprint) for each in plan.dropped)
+
         self.gone += len(plan.gone)
         self.gone_bytes += sum(each.info.size for each in plan.gone if each.info)
         self.expired += plan.expired
@@ -218,6 +230,13 @@ class VersionImport:
         """Raises ChunkUnreadable unless each has the bytes of its original.  Returns :meth:`are_whole`."""
         return all([await self._in_turn(each.original, partial(self._read_back, each)) for each in copies])
 
+    async def stored_markers(self, key: str, versions: Sequence[SourceVersion]) -> list[SourceVersion]:
+        """The delete markers among these versions that the name has in dfs now."""
+        if not (markers := [each for each in versions if each.size is None]):
+            return []
+        here = {self._planner.fingerprint(each) for each in await self.ours(key)}
+        return [each for each in markers if each.fingerprint in here]
+
     async def are_whole(self, copies: Sequence[Copy]) -> bool:
         """Whether each chunk survives as many lost disks as the folder asks for."""
         return all([await self._is_whole(await self._open(each)) for each in copies])
@@ -285,7 +304,7 @@ class VersionImport:
 
     async def plan(self, name: Name) -> Plan:
         theirs, planner = name.theirs, self._planner
-        if name.ours or planner.rules or planner.is_moved:
+        if name.ours or planner.rules or planner.source_rules or planner.is_moved:
             theirs = [await self._source.described(each) for each in theirs]
         plan = planner.plan(theirs, name.ours, self._service.now_ms)
         if plan.missing and self._has_past:

@@ -17,11 +17,18 @@ class FakeMinio(Service):
     """
     :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
     :ivar notifications: the ARN and the event of each rule.
+    :ivar lifecycle: the XML of its rules.
     :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
+    :ivar on_erase: is called with each version before it is erased.
     """
 
-    def __init__(self):
+    def __init__(self, bucket="old", deployment="first", made_ms=1):
         self.url, self.now_ms = "http://minio.test", 1_700_000_000_000
+        self.bucket = bucket
+        self.deployment = deployment
+        self.made_ms = made_ms
+        self.lifecycle = ""
+        self.on_erase = lambda version: None
         self.is_minio = self.allows_any_origin = True
         self.client, self.meta = self, SimpleNamespace(events=SimpleNamespace(register=lambda *_, **__: None))
         self.objects, self.uploads, self.versioning, self.parity, self.is_replicated = {}, [], "", 0, False
@@ -59,15 +66,19 @@ class FakeMinio(Service):
         return ""
 
     async def buckets(self):
-        return {"old": 1}
+        return {self.bucket: self.made_ms}
 
     async def document(self, bucket, query, most, path=""):
         if path.endswith("info"):
             drives = [{}] * 2 * max(1, self.parity)
-            return json.dumps({"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}).encode()
+            info = {"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}
+            return json.dumps(info | {"deploymentID": self.deployment}).encode()
+        if "lifecycle" in query:
+            return f"<L>{self.lifecycle}</L>".encode()
         if "versioning" in query:
             return f"<V><Status>{self.versioning}</Status></V>".encode()
         if "notification" in query:
+            self._step("notification")
             rule = "<QueueConfiguration><Queue>{}</Queue><Event>{}</Event></QueueConfiguration>"
             return f"<N>{''.join(rule.format(*each) for each in self.notifications)}</N>".encode()
         if "versions" not in query:
@@ -106,6 +117,7 @@ class FakeMinio(Service):
 
     def delete_object(self, Bucket, Key, VersionId):
         assert not any(each.is_locked for each in self.objects[Key])
+        self.on_erase(next(each for each in self.objects[Key] if each.id == VersionId))
         self.objects[Key] = [each for each in self.objects[Key] if each.id != VersionId]
         if not self.objects[Key]:
             del self.objects[Key]

@@ -4,8 +4,9 @@ import contextlib  # trial takes a name `suppress` in this module for its own
 from types import SimpleNamespace
 
 from attrs import evolve
+from twisted.internet.defer import succeed
 
-from dfs.client.errors import Unavailable
+from dfs.client.errors import PermissionDenied, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.calls import ImportRecorder
 from dfs.client.sync.importing import move, run, versions
@@ -14,6 +15,7 @@ from dfs.client.sync.importing.room import Space
 from dfs.client.sync.importing.test.minio import FakeMinio
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import EventRule
+from dfs.protocol.values import Properties
 from dfs.runtime.errors import UsageError
 
 
@@ -26,7 +28,7 @@ class Told(ImportRecorder):
         self.errors.append(error.message)
 
 
-class MoveTests(GatewayCase):
+class MoveCase(GatewayCase):
     def setUp(self):
         super().setUp()
         self.minio, self.do = FakeMinio(), self.cluster.run
@@ -34,7 +36,7 @@ class MoveTests(GatewayCase):
 
     def bring(self, move=True, confirm=None, **flags):
         self.told, self.minio.is_dead = Told(), False
-        options = ImportOptions(self.minio.url, ("old",), move=move, **flags)
+        options = ImportOptions(self.minio.url, (self.minio.bucket,), move=move, **flags)
         return self.do(run._Import(self.fs, self.minio, options, self.fs._context.runtime, self.told).run(confirm))
 
     def stored(self):
@@ -42,8 +44,8 @@ class MoveTests(GatewayCase):
 
         async def read():
             found = {}
-            async for each in self.fs.versions.list("old/"):
-                if key := each.name.removeprefix("old/"):
+            async for each in self.fs.versions.list(f"{self.minio.bucket}/"):
+                if key := each.name.partition("/")[2]:
                     body = each.info and await self.fs.at_version(each.version_id).read(each.name)
                     found.setdefault(key, []).insert(0, body)
             return found
@@ -72,6 +74,84 @@ class MoveTests(GatewayCase):
     def problems(self):
         self.cluster.world.clock.advance(3)
         return [each.kind for each in self.do(self.fs.monitor.health()).problems]
+
+    def question(self, **flags):
+        """Move, and return what was asked."""
+        asked = []
+
+        async def yes(consequence):
+            asked.append(consequence)
+
+        self.bring(confirm=yes, **flags)
+        return asked[0]
+
+    def versioning(self):
+        return self.do(self.fs.folders.info(self.minio.bucket)).settings.versioning
+
+
+class MoveTests(MoveCase):
+    def test_second_source(self):
+        """A move from another MinIO keeps all versions, although the first one had none and has not ended."""
+        self.fill({"first": [b"0"], "stuck": [b"0"]})
+        self.minio.uploads = ["stuck"]
+        self.bring()
+        self.minio = FakeMinio(deployment="second")
+        self.minio.versioning = "Enabled"
+        self.fill(wanted := {"a": [b"1", b"2"], "b": [b"3", None]})
+        self.bring()
+        self.assertEqual((self.stored(), self.there()), (wanted | {"first": [b"0"], "stuck": [b"0"]}, {}))
+
+    def test_used_after_its_move(self):
+        """The versioning that a move has left on comes along only once the source has versions."""
+        self.fill({"a": [b"1"]})
+        for _ in range(2):
+            self.bring()
+            self.assertFalse(self.versioning())
+        self.fill({"a": [b"2", b"3"]})
+        self.bring()
+        self.assertEqual((self.stored(), self.there()), ({"a": [b"1", b"2", b"3"]}, {}))
+
+    def test_record_of_the_last_release(self):
+        """It does not say which move it is of, so no version is dropped by it."""
+        self.do(self.fs.folders.make("old", Properties().changed({"dfs.move": f"1 {7:016x} 1 moved OFF"})))
+        self.minio.versioning = "Enabled"
+        self.fill(wanted := {"a": [b"1", b"2"], "b": [b"3", None]})
+        self.bring()
+        self.assertEqual((self.stored(), self.there()), (wanted, {}))
+
+    def test_replaced_after_the_question(self):
+        """A version that dfs does not keep stays at the source until a question has counted it."""
+        self.fill({"a": [b"1"]})
+        self.once("get_bucket_versioning", lambda: self.fill({"a": [b"2"], "later": [b"3"]}))
+        self.assertNotIn("not keep", self.question())
+        self.assertIn("dfs lacks 1 version", *self.told.errors)
+        self.assertEqual(self.there(), {"a": [b"1", b"2"]})
+        self.assertIn("dfs will not keep 1:", self.question())
+        self.assertEqual((self.stored(), self.there()), ({"a": [b"2"], "later": [b"3"]}, {}))
+
+    def test_marker_that_was_not_stored(self):
+        """A delete marker is erased only if dfs lists it."""
+        self.minio.versioning = "Enabled"
+        self.fill({"a": [b"1", None]})
+        self.patch(type(self.fs.versions), "delete", lambda *_, **__: succeed(None))
+        self.bring()
+        self.assertEqual(self.there(), {"a": [b"1", None]})
+
+    def test_unreadable_notifications(self):
+        """They might pass the erasing on, so nothing is erased."""
+
+        def refuse(step):
+            if step == "notification":
+                raise PermissionDenied("no right to the notifications")
+
+        self.fill({"a": [b"1"]})
+        self.minio.hook = refuse
+        self.bring()
+        self.assertEqual((self.told.errors, self.there()), (["no right to the notifications"], {"a": [b"1"]}))
+
+    def test_warns_of_mirrors(self):
+        """The question names the jobs that would follow the erasing."""
+        self.assertIn("stop every job that mirrors", self.question())
 
     def test_kills(self):
         """Killed after each kind of step, again and again, it loses nothing and never bares an older version."""
@@ -181,18 +261,13 @@ class MoveTests(GatewayCase):
 
     def test_newer_version_here(self):
         """Versions below one that was written here are erased, so the question counts them and no error denies it."""
-        asked = []
-
-        async def yes(consequence):
-            asked.append(consequence)
-
         self.minio.versioning = "Enabled"
         self.fill({"a": [b"1"]})
         self.bring(move=False)
         self.s3.put_object(Bucket="old", Key="a", Body=b"2")
-        self.bring(confirm=yes)
+        asked = self.question()
         self.assertEqual((self.told.errors, self.stored(), self.there()), ([], {"a": [b"1", b"2"]}, {}))
-        self.assertIn("erases 1 version", *asked)
+        self.assertIn("erases 1 version", asked)
 
     def test_large_conflict(self):
         """The move does not wait for the room of a name that it will not copy."""
@@ -208,6 +283,11 @@ class MoveTests(GatewayCase):
         self.bring()
         self.assertIn("does not turn its versioning on", *self.told.errors)
         self.assertEqual((self.there(), self.problems()), ({"a": [b"1"]}, []))
+        del self.minio.put_bucket_versioning
+        self.minio.versioning = "Enabled"  # by its owner
+        self.fill({"a": [b"2"]})
+        self.bring()
+        self.assertEqual(self.stored(), {"a": [b"1", b"2"]})
 
     def test_folders_on_one_disk(self):
         """Copies in several folders of one disk do not stand in for MinIO's parity."""

@@ -107,7 +107,8 @@ class PlanTests(SynchronousTestCase):
     def test_expiry_here_first(self):
         """What a rule has deleted here is neither a conflict nor copied again."""
         files, older = ExpiryRule("b/", 1000), ExpiryRule("b/", 0, older_after_ms=1000, keep_older=1)
-        self.assertEqual(plan("n", "", "n", rules=(files,), has_versions=False), Plan(expired=1))
+        expired = Plan(expired=1, dropped=(original("n"),))
+        self.assertEqual(plan("n", "", "n", rules=(files,), has_versions=False), expired)
         self.assertEqual(steps("abc", "", rules=(older,)), ("bc", "", ""))
         self.assertEqual(steps("a", "a-", rules=(files,)), ("", "", ""))
         self.assertEqual(steps("a1", "a-", rules=(files,)), ("1", "-", ""))
