@@ -71,8 +71,9 @@ def _summary(result: ImportResult, failed: int, dry_run: bool) -> list[str]:
 def _options(options: argparse.Namespace, settings: Settings | None = None) -> ImportOptions:
     transfer = transfer_options(options, settings)
     return ImportOptions(
-        options.url, tuple(options.bucket), options.dry_run, options.delete, options.force, transfer, options.move
-    )
+        options.url, tuple(options.bucket), options.dry_run, options.delete, options.force, transfer, options.move,
+        options.reclaimable,
+    )  # fmt: skip
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -111,6 +112,10 @@ The exit code is 0 only if the comparison at the end finds every version that th
         "--bucket", action="append", default=[], metavar="NAME", help="only this bucket, and no users; may be repeated"
     )
     parser.add_argument("--move", action="store_true", help="erase each object in MinIO once dfs has proven its copy")
+    parser.add_argument(
+        "--reclaimable", type=flags.size, metavar="SIZE",
+        help="with --move: what these buckets take on all of MinIO's drives, if they are compressed",
+    )  # fmt: skip
     yes_flag(parser)
     parser.add_argument("--delete", action="store_true", help="follow the source even if it has deleted very much")
     parser.add_argument("--force", action="store_true", help="replace objects and settings that were changed in dfs")

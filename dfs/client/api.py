@@ -91,6 +91,7 @@ class Client(BaseClient):
         delete: bool = False,
         force: bool = False,
         move: bool = False,
+        reclaimable: int | None = None,
         checksum: bool = False,
         parallel: int | None = None,
         profile: str | None = None,
@@ -112,7 +113,7 @@ class Client(BaseClient):
         recorder = calls.ImportRecorder(told, found, progress)
         return await calls.import_from(
             self, self._context, url, buckets, recorder, dry_run=dry_run, delete=delete, force=force, transfer=transfer,
-            move=move,
+            move=move, reclaimable=reclaimable,
         )  # fmt: skip
 
     @property

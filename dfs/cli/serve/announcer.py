@@ -11,15 +11,17 @@ from dfs.cli.output import print_json
 from dfs.cli.serve import welcome
 from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
-from dfs.client.errors import DFSError, LocalFileError
+from dfs.client.api import connect
+from dfs.client.errors import DFSError, LocalFileError, Unavailable
 from dfs.client.health import Health
 from dfs.client.logins import Login
+from dfs.client.sync.importing.transient import note_transient
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.container import has_private_network
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.serve import mounts
+from dfs.serve import labels, mounts
 from dfs.serve.machine import Machine
 from dfs.serve.servers import GATEWAY, Servers
 from dfs.serve.service import STUCK_AFTER
@@ -27,6 +29,8 @@ from dfs.serve.steward import Steward, View
 
 COUNT_TIMEOUT = 4.0
 """Seconds after which a start is announced although the leader has not counted the chunks yet."""
+
+NOTE_TIMEOUT = 10.0
 
 
 def log_in(login: Login) -> bool:
@@ -61,6 +65,7 @@ class Announcer:
         self._first, self._is_json, self._replication = first, is_json, replication
         self._ready_file = ready_file
         self._is_default = self._is_provided = False
+        self._has_noted_disks = False
         self._saved: object = None
         self._ready_at = float("inf")
 
@@ -68,7 +73,9 @@ class Announcer:
         """See :class:`dfs.serve.service.IAnnouncer`."""
         if not self._is_provided:
             self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._tell)
-        if not self._gateway_reports(steward) or not self._is_provided:
+        if not self._has_noted_disks:
+            self._has_noted_disks = await self._note_transient_disks()
+        if not (self._gateway_reports(steward) and self._is_provided and self._has_noted_disks):
             return False
         if self._ready_at == float("inf"):  # not sooner, or `dfs console` would find no gateway
             self._ready_file.write(b"ready\n")
@@ -76,6 +83,24 @@ class Announcer:
         if health is None:
             return False
         self._print(view, health)
+        return True
+
+    async def _note_transient_disks(self) -> bool:
+        """Tell the cluster which of these disks go with the container.  Returns False if it should be tried again."""
+        login = self._machine.login
+        transient = labels.transient(self._machine)
+        paths = {}
+        for disk, record in self._machine.in_use():
+            if disk.contents:
+                paths[record.name] = disk.contents.path if disk.contents.path in transient else ""
+
+        try:
+            async with connect(login.meta, runtime=self._runtime, patience=NOTE_TIMEOUT, login=login) as client:
+                await note_transient(client, paths)
+        except Unavailable:
+            return False
+        except DFSError as error:
+            self._tell(f"cannot note which disks go with the container: {error.message}")
         return True
 
     def _gateway_reports(self, steward: Steward) -> bool:

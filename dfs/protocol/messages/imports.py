@@ -11,6 +11,9 @@ from dfs.protocol.messages.files import Operation
 NOTE_PAGE = 256
 MOVE_NOTE = "move "
 """With a top folder behind it, the subject of the note that this folder is half moved.  The value is its source."""
+TRANSIENT_NOTE = "transient "
+"""With a disk's name behind it, the subject of the note that this disk is deleted with its container.  The value is
+its folder.  `dfs serve` writes it, and a move is refused while it is there."""
 
 NoteSubject = Annotated[str, Text(512)]
 

@@ -6,6 +6,7 @@ options   what is asked for, and what the caller is told
 run       one run: survey, copy, compare
 bucket    those three steps for one bucket
 room      whether it fits
+transient the disks that a move must not fill
 record    what a folder remembers of its import
 listing   what the source says about versions
 source    the requests for that

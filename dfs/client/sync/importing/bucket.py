@@ -21,6 +21,7 @@ from dfs.client.sync.importing.move import BucketMove
 from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
 from dfs.client.sync.importing.plan import Planner
 from dfs.client.sync.importing.record import ImportRecord
+from dfs.client.sync.importing.room import Reclaimable
 from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
@@ -107,6 +108,10 @@ class BucketImport:
         is_needed = self._mode is not None and self.totals.needs_versioning
         if was_moved and not is_needed:
             self._wanted = [pair for pair in self._wanted if not isinstance(pair[0], settings.VersioningSetting)]
+
+    async def reclaimable(self) -> Reclaimable:
+        """What MinIO is sure to free on its drives when this bucket is moved."""
+        return await (await self._pass()).reclaimable()
 
     def decide_on_deletions(self, keeps_trash: bool) -> None:
         """On full disks the owner may have deleted at the source to make room, and the trash would not undo that."""

@@ -21,6 +21,7 @@ from dfs.protocol.values import LAST_DATE_MS, Lock, LockMode
 NULL = "null"
 LOCK_HEADER = "x-amz-object-lock-"
 MODES = {"GOVERNANCE": LockMode.GOVERNANCE, "COMPLIANCE": LockMode.COMPLIANCE}
+LOCAL_CLASSES = ("STANDARD", "REDUCED_REDUNDANCY")  # any other storage class of MinIO is a remote tier
 MAX_TAGS = 400_000  # opening and closing ones of an XML document
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -51,7 +52,11 @@ class TagsAndLock:
 
 @frozen
 class SourceVersion:
-    """A version at the source.  A delete marker has no ``size``.  ``mutable`` is None if the listing does not tell."""
+    """A version at the source.  A delete marker has no ``size``.  ``mutable`` is None if the listing does not tell.
+
+    :ivar on_drives: the bytes that it takes on all of MinIO's drives, unless it is compressed.  It is 0 if the listing
+        does not tell its parity, or if it lies in a remote tier.
+    """
 
     key: str
     version_id: str
@@ -59,6 +64,7 @@ class SourceVersion:
     size: int | None
     etag: str = ""
     mutable: TagsAndLock | None = None
+    on_drives: int = 0
 
     @property
     def is_null(self) -> bool:
@@ -134,4 +140,15 @@ def _version(listed: Element, key: str) -> SourceVersion:
     if (metadata := listed.find("UserMetadata")) is not None and listed.find("Internal") is not None:
         tags = parse_qsl(listed.findtext("UserTags", ""), keep_blank_values=True)  # older MinIOs lack it, and Internal
         mutable = TagsAndLock.parse(tags, {each.tag.lower(): each.text or "" for each in metadata})
-    return SourceVersion(key, version_id, time, int(size), listed.findtext("ETag", "").strip('"'), mutable)
+    etag = listed.findtext("ETag", "").strip('"')
+    return SourceVersion(key, version_id, time, int(size), etag, mutable, _on_drives(listed, int(size)))
+
+
+def _on_drives(listed: Element, size: int) -> int:
+    """The size with its parity.  MinIO lists the numbers of an object's data and parity shards as K and M."""
+    scheme = f"{listed.findtext('Internal/K')}+{listed.findtext('Internal/M')}"
+    shards = re.fullmatch(r"([1-9][0-9]?)\+([0-9]{1,2})", scheme)
+    if not shards or listed.findtext("StorageClass") not in LOCAL_CLASSES:
+        return 0
+    data, parity = map(int, shards.groups())
+    return size * (data + parity) // data

@@ -23,6 +23,7 @@ class ImportOptions:
     :ivar delete: follow the deletions of the source, however many they are.
     :ivar force: replace what was written, deleted or set in dfs.
     :ivar move: erase at the source what dfs has proven to hold.
+    :ivar reclaimable: the bytes that the buckets of a move take on MinIO's drives, if the owner has measured them.
     """
 
     url: str
@@ -32,8 +33,11 @@ class ImportOptions:
     force: bool = False
     transfer: TransferOptions = TransferOptions()
     move: bool = False
+    reclaimable: int | None = None
 
     def __attrs_post_init__(self) -> None:
+        if self.reclaimable is not None and not (self.move and self.reclaimable >= 0):
+            raise UsageError("--reclaimable takes a size, and needs --move", "a copy frees nothing at the source")
         if "@" in self.url:
             raise UsageError("the address must not contain keys", "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
         try:

@@ -9,7 +9,7 @@ import json
 import os
 from collections.abc import Sequence
 
-from attrs import evolve, frozen
+from attrs import define, evolve, frozen
 
 from dfs.client.errors import ClusterFull
 from dfs.client.health import Health, Problem, ProblemKind, Tone
@@ -25,6 +25,7 @@ from dfs.runtime.units import format_size
 KEPT_PART = 50
 """One part in so many of each disk is left to the source, whose applications may still write there."""
 
+SLACK_PART = 16  # dfs and MinIO may differ by one part in so many about the space of one disk
 MOST_PARITY = 2
 TOO_FULL = "add a disk, and run this again; do not delete objects at the source to make room"
 RISKS = ProblemKind.EXPOSED_FOLDER, ProblemKind.FORKED, ProblemKind.READ_ONLY, ProblemKind.DISK, ProblemKind.MEMBER
@@ -39,6 +40,14 @@ def obstacle(health: Health) -> Problem | None:
 def cost_of(size: int, scheme: Scheme) -> int:
     """What a file of ``size`` bytes takes.  Small files are never coded."""
     return int(size * (scheme.overhead if size > PIECE else scheme.written_copies))
+
+
+@define
+class Reclaimable:
+    """What MinIO frees on all its drives in a move.  ``at_once`` is the part of the names that need no copy first."""
+
+    total: int = 0
+    at_once: int = 0
 
 
 @frozen
@@ -64,7 +73,7 @@ class Drives:
 
     def has(self, disk: Disk) -> bool:
         """Whether a disk of dfs is one of them.  Containers hide the paths, so equal space counts too."""
-        free, slack = disk.free + marks_of(disk.size).uploads, disk.size // 16
+        free, slack = disk.free + marks_of(disk.size).uploads, disk.size // SLACK_PART
         is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
         return is_alike or os.path.basename(disk.path).startswith(BESIDE_MINIO)
 
@@ -75,8 +84,8 @@ class Drives:
         return Scheme(min(self.per_set - parity, MAX_DATA), parity)
 
     def share(self, size: int) -> int:
-        """What each drive holds of objects with ``size`` bytes."""
-        return size * self.per_set // (self.per_set - self.parity) // max(1, len(self.spaces))
+        """What each drive holds of so many bytes on all of them."""
+        return size // max(1, len(self.spaces))
 
 
 @frozen
@@ -93,11 +102,24 @@ class Space:
             return None
         return cls([disk for disk in health.layout.disks if disk.is_working], health.room.written)
 
-    def room(self, drives: Drives | None = None, erased: int = 0) -> int:
-        """What an import may take, once objects with ``erased`` bytes are gone from MinIO's ``drives``."""
+    def beside(self, drives: Drives) -> Space:
+        """With no more free space on MinIO's drives than MinIO sees.  dfs seldom measures a disk that it does not write
+        to, so it may not know yet what others have stored there."""
+
+        def measured(disk: Disk) -> Disk:
+            alike = [left for size, left in drives.spaces if abs(size - disk.size) <= disk.size // SLACK_PART]
+            if not (alike and drives.has(disk)):
+                return disk
+            return evolve(disk, free=min(disk.free, max(0, max(alike) - marks_of(disk.size).uploads)))
+
+        return evolve(self, disks=[measured(disk) for disk in self.disks])
+
+    def room(self, drives: Drives | None = None, freed: int = 0) -> int:
+        """What an import may take, once MinIO has ``freed`` so much on its ``drives``."""
 
         def free(disk: Disk) -> int:
-            gain = drives.share(erased) if drives and drives.has(disk) else 0
+            of_others = max(0, disk.size - disk.free - disk.used)
+            gain = min(drives.share(freed), of_others) if drives and drives.has(disk) else 0
             return disk.free + gain - max(0, disk.size // KEPT_PART - marks_of(disk.size).uploads)
 
         return self._fitting([free(disk) for disk in self.disks])
@@ -119,23 +141,24 @@ class Space:
             hint = f"if MinIO is on these disks, add --move; or {TOO_FULL}"
             raise ClusterFull(f"the copy does not fit: {self.lack(cost, room)}", hint)
 
-    def check_move(self, drives: Drives, cost: int, at_once: int, here_bytes: int, movable_bytes: int) -> None:
+    def check_move(self, drives: Drives, cost: int, at_once: int, reclaimable: Reclaimable) -> None:
         """Raises ClusterFull unless a move has room from its beginning to its end.
 
-        :param at_once: what has to fit before more is erased than the objects with ``here_bytes``.
-        :param movable_bytes: of all objects that it will erase.
+        :param at_once: what has to fit before more is erased than the names that need no copy.
         """
         if cost <= self.room():
             return
-        if at_once > (room := self.room(drives, here_bytes)):
+        if at_once > (room := self.room(drives, reclaimable.at_once)):
             message = f"the largest object and all that is locked must fit twice: {self.lack(at_once, room)}"
             hint = "add a disk; or finish the move of another bucket, and wait five minutes for MinIO to free its space"
             raise ClusterFull(message, hint)
-        if cost > (room := self.room(drives, movable_bytes)):
+        if cost > (room := self.room(drives, reclaimable.total)):
             hint = "add a disk"
             if drives.parity and self.scheme.overhead > (lean := drives.scheme).overhead:
                 hint += f", or take MinIO's scheme with `dfs redundancy {lean.word}`"
-            raise ClusterFull(f"it does not fit even with the space that MinIO frees: {self.lack(cost, room)}", hint)
+            hint += ". If these buckets take more on MinIO's drives, as `du` shows, say how much with --reclaimable"
+            freed = f"the {format_size(reclaimable.total)} that MinIO is sure to free"
+            raise ClusterFull(f"it does not fit even with {freed}: {self.lack(cost, room)}", hint)
 
     def lack(self, cost: int, room: int) -> str:
         return f"with its redundancy it takes {format_size(cost)}, and there is room for {format_size(room)}"

@@ -16,7 +16,8 @@ from dfs.client.health.words import count, listed, rounded, sentence_of
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
-from dfs.client.sync.importing.room import TOO_FULL, Drives, Space, obstacle
+from dfs.client.sync.importing.room import TOO_FULL, Drives, Reclaimable, Space, obstacle
+from dfs.client.sync.importing.transient import check_lasting
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service
 from dfs.runtime.errors import UsageError
@@ -200,6 +201,7 @@ class _Import:
         if problem := obstacle(health):
             message = f"dfs must not get the only copy while it has a problem. {problem.summary}"
             raise Unavailable(message, "see `dfs status`")
+        await check_lasting(self._client, health.layout)
         for bucket in buckets:
             if bucket.echoes:
                 message = f"{bucket.name} has {' and '.join(bucket.echoes)}, so others would follow the move's erasing"
@@ -214,9 +216,7 @@ class _Import:
         buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
         totals = [bucket.totals for bucket in buckets]
         size, versions = sum(each.movable_bytes for each in totals), sum(each.movable for each in totals)
-        if not any(bucket.is_half_moved and bucket.totals.movable for bucket in buckets):  # its room may be on its way back
-            at_once = max(each.largest for each in totals) + sum(each.locked_cost for each in totals)
-            space.check_move(drives, cost, at_once, sum(each.here_bytes for each in totals), size)
+        await self._check_room(space.beside(drives), drives)
         waits = FREES_EVERY * (cost // max(space.room(), *(each.largest for each in totals), 1))
         length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
         consequence = _question(buckets, length)
@@ -224,6 +224,30 @@ class _Import:
             self._observer.tell(sentence_of(consequence))
         elif confirm:
             await confirm(consequence)
+
+    async def _check_room(self, space: Space, drives: Drives) -> None:
+        """Raises ClusterFull unless the buckets whose move is to begin fit.
+
+        Those that are half moved were checked then.  Their room may be on its way back, which cannot be seen."""
+        buckets = [each for each in self._buckets if not each.is_half_moved]
+        totals = [each.totals for each in buckets]
+        cost = sum(each.cost for each in totals)
+        if cost <= space.room():
+            return
+
+        reclaimable = Reclaimable()
+        if (given := self._options.reclaimable) is not None:
+            all_bytes = max(1, sum(each.totals.movable_bytes for each in self._buckets))
+            reclaimable.total = given * sum(each.movable_bytes for each in totals) // all_bytes
+            reclaimable.at_once = given * sum(each.here_bytes for each in totals) // all_bytes
+        else:
+            for bucket in buckets:
+                found = await bucket.reclaimable()
+                reclaimable.total += found.total
+                reclaimable.at_once += found.at_once
+
+        at_once = max(each.largest for each in totals) + sum(each.locked_cost for each in totals)
+        space.check_move(drives, cost, at_once, reclaimable)
 
     async def _users(self) -> None:
         from dfs.client.sync.importing.settings import ADMIN_API

@@ -17,6 +17,7 @@ from dfs.client.sync.importing.listing import NULL, BadAnswer, SourceVersion, Ta
 PAGE = 1000
 MAX_PAGE_LENGTH = 32 << 20
 MAX_VERSIONS = 100_000  # of one key, which are held in memory together
+COMPRESSED = "x-minio-compressed"
 
 
 @frozen
@@ -100,6 +101,16 @@ class SourceBucket:
             tags = [(tag["Key"], tag["Value"]) for tag in answer.get("TagSet", ())]
         headers = (await self.bucket.head(version.key, version_id)).headers if self.has_locks else None
         return evolve(version, mutable=TagsAndLock.parse(tags, headers or {}))
+
+    async def reclaimable(self, version: SourceVersion) -> int:
+        """The bytes that MinIO is sure to free on its drives when this version is erased.
+
+        MinIO never tells what a compressed object takes, so that counts as nothing.  Its settings would not do in place
+        of this request, because an object stays compressed when they change."""
+        if not version.on_drives:
+            return 0
+        headers = (await self.bucket.head(version.key, self.entry(version).version)).headers
+        return 0 if COMPRESSED in (headers or {}) else version.on_drives
 
     async def check_rights(self, version: SourceVersion) -> None:
         """S3 leaves tags and locks out of its answers if the keys may not read them.  Raises PermissionDenied."""

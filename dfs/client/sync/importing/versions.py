@@ -34,7 +34,7 @@ from dfs.client.sync.bucket import Download, Replaced
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
 from dfs.client.sync.importing.options import FORCE, ImportObserver
 from dfs.client.sync.importing.plan import Plan, Planner, in_force
-from dfs.client.sync.importing.room import cost_of
+from dfs.client.sync.importing.room import Reclaimable, cost_of
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.route import PIECE, SMALL
 from dfs.client.sync.s3 import Arrival, FromBucket
@@ -49,7 +49,7 @@ MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
 """More deletions in a bucket need --delete.  Its owner may be making room at the source."""
 
 MAX_DROPPED = 100_000
-"""One move of a bucket erases about so many versions that dfs does not keep.  The names with more stay for the next one."""
+"""One move of a bucket erases about so many versions that dfs does not keep.  The rest stays for the next one."""
 
 
 @define
@@ -191,6 +191,22 @@ class VersionImport:
                     await self.read_back([Copy(original, copy.info.file_id, copy.version_id)])
 
         return await self._walk(tell)
+
+    async def reclaimable(self) -> Reclaimable:
+        """Ask the source what it frees when a move erases.  That takes a request for each version."""
+        found = Reclaimable()
+
+        async def add(name: Name, plan: Plan) -> None:
+            self._observer.compared(self._totals.same + self._totals.missing)
+            if plan.is_locked:
+                return
+            size = sum([await self._source.reclaimable(each) for each in plan.erasable])
+            found.total += size
+            if not any(each.size for each in plan.missing):
+                found.at_once += size
+
+        await self._walk(add)
+        return found
 
     async def copy(
         self, advance: Callable[[int], None] | None, may_delete: Callable[[Totals], Awaitable[bool]]

@@ -18,6 +18,7 @@ class FakeMinio(Service):
     :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
     :ivar notifications: the ARN and the event of each rule.
     :ivar lifecycle: the XML of its rules.
+    :ivar stored_as: what the listing says about the place and the shards of each version.
     :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
     :ivar on_erase: is called with each version before it is erased.
     """
@@ -28,6 +29,8 @@ class FakeMinio(Service):
         self.deployment = deployment
         self.made_ms = made_ms
         self.lifecycle = ""
+        self.stored_as = "<StorageClass>STANDARD</StorageClass><Internal><K>2</K><M>2</M></Internal>"
+        self.is_compressed = False
         self.on_erase = lambda version: None
         self.is_minio = self.allows_any_origin = True
         self.client, self.meta = self, SimpleNamespace(events=SimpleNamespace(register=lambda *_, **__: None))
@@ -86,7 +89,7 @@ class FakeMinio(Service):
         self._step("list")
         keys = (key for key in sorted(self.objects) if key.startswith(query["prefix"]))
         seen = (key for key in keys if key > query.get("key-marker", "") and key.rpartition("/")[0] not in self.objects)
-        rows = "".join(_listed(key, each) for key in seen for each in reversed(self.objects[key]))
+        rows = "".join(_listed(key, each, self.stored_as) for key in seen for each in reversed(self.objects[key]))
         head = "<IsTruncated>false</IsTruncated><EncodingType>url</EncodingType>"
         return f"<ListVersionsResult>{head}{rows}</ListVersionsResult>".encode()
 
@@ -97,6 +100,12 @@ class FakeMinio(Service):
                 answer = {"Body": io.BytesIO(each.body), "ETag": each.etag, "ContentLength": len(each.body)}
                 return answer | {"ResponseMetadata": {"HTTPHeaders": {"etag": each.etag}}}
         raise FileNotFound(Key)
+
+    def head_object(self, **at):
+        answer = self.get_object(**at)
+        if self.is_compressed:
+            answer["ResponseMetadata"]["HTTPHeaders"]["x-minio-compressed"] = "s2"
+        return answer
 
     def get_bucket_replication(self, Bucket):
         return {"Rules": self.is_replicated}
@@ -125,10 +134,10 @@ class FakeMinio(Service):
         return {}
 
 
-def _listed(key, version):
+def _listed(key, version, stored_as):
     time = datetime.fromtimestamp(version.time_ms / 1000, UTC).isoformat()
     fields = f"<Key>{quote(key)}</Key><VersionId>{version.id}</VersionId><LastModified>{time}</LastModified>"
     if version.body is None:
         return f"<DeleteMarker>{fields}</DeleteMarker>"
-    metadata = f"<UserMetadata>{LOCKED * version.is_locked}</UserMetadata><Internal/>"
+    metadata = f"<UserMetadata>{LOCKED * version.is_locked}</UserMetadata>{stored_as}"
     return f"<Version>{fields}<Size>{len(version.body)}</Size><ETag>{version.etag}</ETag>{metadata}</Version>"

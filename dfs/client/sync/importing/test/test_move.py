@@ -6,13 +6,15 @@ from types import SimpleNamespace
 from attrs import evolve
 from twisted.internet.defer import succeed
 
-from dfs.client.errors import PermissionDenied, Unavailable
+from dfs.client.api import connect
+from dfs.client.errors import ClusterFull, PermissionDenied, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.calls import ImportRecorder
 from dfs.client.sync.importing import move, run, versions
 from dfs.client.sync.importing.options import ImportOptions
 from dfs.client.sync.importing.room import Space
 from dfs.client.sync.importing.test.minio import FakeMinio
+from dfs.client.sync.importing.transient import note_transient
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import EventRule
 from dfs.protocol.values import Properties
@@ -148,6 +150,52 @@ class MoveTests(MoveCase):
         self.minio.hook = refuse
         self.bring()
         self.assertEqual((self.told.errors, self.there()), (["no right to the notifications"], {"a": [b"1"]}))
+
+    def test_room_that_is_not_sure(self):
+        """What is compressed, in a tier or of unknown parity frees nothing, unless the owner has measured it."""
+        self.fill({key: [bytes(1000)] for key in "abcde"})
+        self.patch(Space, "room", lambda space, drives=None, freed=0: 6000 + freed)  # for two, with three copies
+        self.bring(dry_run=True)
+        for name, value in (
+            ("is_compressed", True),
+            ("stored_as", "<Internal/>"),
+            ("stored_as", self.minio.stored_as.replace("STANDARD", "COLD")),
+            ("stored_as", self.minio.stored_as.replace("<M>2", "<M>1")),
+        ):
+            change = self.patch(self.minio, name, value)
+            for dry_run in True, False:
+                self.assertIn("--reclaimable", self.assertRaises(ClusterFull, self.bring, dry_run=dry_run).hint)
+            self.assertRaises(ClusterFull, self.bring, reclaimable=8000)
+            self.bring(dry_run=True, reclaimable=9000)
+            change.restore()
+        self.assertEqual((len(self.there()), self.minio.versioning), (5, ""))
+        self.assertRaises(UsageError, self.bring, move=False, reclaimable=9000)
+
+    def test_half_moved_is_private(self):
+        """Only those who may see the bucket learn that it is half moved."""
+
+        async def seen_by(login):
+            async with connect(self.cluster.meta_addresses, runtime=self.fs._context.runtime, login=login) as client:
+                return [each.kind for each in (await client.monitor.health()).problems]
+
+        self.fill({"a": [b"1"]})
+        self.once("list_multipart_uploads", self.kill)
+        self.assertRaises(Unavailable, self.bring)
+        self.assertEqual(self.problems(), ["half-moved"])
+        for name, rule, expected in ("intern", "scratch/:all", []), ("owner", "old/:all", ["half-moved"]):
+            self.assertEqual(self.do(seen_by(self.do(self.fs.users.add(name, [rule])))), expected)
+
+    def test_transient_disk(self):
+        """Nothing is erased while a disk goes with its container.  A copy is made, and so is a move once it lasts."""
+        self.fill({"a": [b"1"]})
+        disk = self.do(self.fs.monitor.health()).layout.disks[0].name
+        self.do(note_transient(self.fs, {disk: "/data", "removed": "/other"}))
+        for dry_run in True, False:
+            self.assertIn("'/data' is deleted", str(self.assertRaises(UsageError, self.bring, dry_run=dry_run)))
+        self.bring(move=False)
+        self.assertEqual((self.stored(), self.there()), ({"a": [b"1"]},) * 2)
+        self.do(note_transient(self.fs, {disk: ""}))
+        self.assertEqual(self.bring().erased, 1)
 
     def test_warns_of_mirrors(self):
         """The question names the jobs that would follow the erasing."""

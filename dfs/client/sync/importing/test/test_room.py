@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import ClusterFull
 from dfs.client.health.layout import Disk
-from dfs.client.sync.importing.room import Drives, Space
+from dfs.client.sync.importing.room import Drives, Reclaimable, Space
 from dfs.protocol.redundancy import Scheme
 
 GIB = 1 << 30
@@ -25,14 +25,27 @@ class RoomTests(SynchronousTestCase):
     def test_move(self):
         """It counts what MinIO frees, but only on disks that both have, and the largest object must fit at once."""
         four, three = (Drives(((1000 * GIB, 500 * GIB),) * 4, parity, 4) for parity in (2, 1))
-        space(100).check_move(four, 3000 * GIB, GIB, 0, 1500 * GIB)
-        for disks, drives, at_once, word in (
-            (space(100, "/elsewhere"), four, GIB, "add a disk"),
-            (space(100), three, GIB, "dfs redundancy 3+1"),
-            (space(100), four, 400 * GIB, "wait five minutes"),
+        space(100).check_move(four, 3000 * GIB, GIB, Reclaimable(3000 * GIB))
+        for disks, drives, at_once, freed, word in (
+            (space(100, "/elsewhere"), four, GIB, 3000, "add a disk"),
+            (space(100), three, GIB, 2000, "dfs redundancy 3+1"),
+            (space(100), four, 400 * GIB, 3000, "wait five minutes"),
         ):
-            refusal = self.assertRaises(ClusterFull, disks.check_move, drives, 3000 * GIB, at_once, 0, 1500 * GIB)
+            reclaimable = Reclaimable(freed * GIB)
+            refusal = self.assertRaises(ClusterFull, disks.check_move, drives, 3000 * GIB, at_once, reclaimable)
             self.assertIn(word, refusal.hint)
+
+    def test_filled_since_it_was_measured(self):
+        """On MinIO's own drives, the smaller of the two figures counts."""
+        drives = Drives(((1000 * GIB, 100 * GIB),) * 4, 2, 4)
+        self.assertLess(space(500).beside(drives).room(), 400 * GIB)
+        for unchanged in space(500, "/elsewhere"), space(50):
+            self.assertEqual(unchanged.beside(drives), unchanged)
+
+    def test_more_than_the_disks_hold(self):
+        """A size that the owner has mistyped frees no more than is there."""
+        drives = Drives(((1000 * GIB, 100 * GIB),) * 4, 2, 4)
+        self.assertRaises(ClusterFull, space(100).check_move, drives, 5000 * GIB, GIB, Reclaimable(9000 * GIB))
 
     def test_trash(self):
         """The trash counts as lost if the copy would fill the disks that far."""
