@@ -11,6 +11,9 @@ from dfs.protocol.messages import Alarm, ProblemKind
 
 Key = tuple[ProblemKind, str]
 
+OF_FOLDERS = (ProblemKind.HALF_MOVED, ProblemKind.EVENTS_LOST)
+"""The kinds whose subject is a top folder.  Only those who may see that folder get such an alarm."""
+
 _log = Logger()
 
 
@@ -72,5 +75,6 @@ class Alarms:
         for key in [key for key, server in self._servers.items() if server not in servers]:
             self.clear(*key)
         hidden = {key for key, folder in self._folders.items() if not may_see(folder)}
+        hidden |= {(kind, subject) for kind, subject in self._sentences if kind in OF_FOLDERS and not may_see(subject)}
         shown = ((key, sentence) for key, sentence in self._sentences.items() if key not in hidden)
         return tuple(Alarm(kind.value, subject, sentence) for (kind, subject), sentence in shown)
