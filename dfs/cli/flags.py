@@ -173,3 +173,8 @@ def parser_of(prog: str, text: str, command: Command) -> Parser:
     if command.flags is not None:
         command.flags(parser)
     return parser
+
+
+def discard_unknown(parser: Parser) -> None:
+    text = "go on even if the disk holds data of files that the cluster does not know, which `dfs rebuild` could add"
+    parser.add_argument("--discard-unknown", action="store_true", help=text)

@@ -51,6 +51,8 @@ async def _change(operator: Operator, options: argparse.Namespace) -> NodeAnswer
     change = CHANGES[options.action]
     if getattr(options, "end", False):
         change = NodeChange.END_MAINTENANCE
+    if getattr(options, "discard_unknown", False):
+        change = NodeChange.REMOVE_WITH_UNKNOWN
     seconds = getattr(options, "seconds", None) or 0.0
     return await operator.change(options.node, change, seconds, getattr(options, "dry_run", False))
 
@@ -151,6 +153,11 @@ def _dry_node_flags(parser: Parser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only show what would happen")
 
 
+def _remove_flags(parser: Parser) -> None:
+    _dry_node_flags(parser)
+    flags.discard_unknown(parser)
+
+
 def _drain_flags(parser: Parser) -> None:
     _dry_node_flags(parser)
     parser.add_argument("--wait", action="store_true", help="wait and show the progress until the server is drained")
@@ -193,6 +200,6 @@ NODE = (
     Action(
         "remove",
         "Remove a drained or dead server once its chunks have enough copies elsewhere.",
-        Command(node, _dry_node_flags),
+        Command(node, _remove_flags),
     ),
 )

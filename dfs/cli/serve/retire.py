@@ -14,6 +14,7 @@ import sys
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import count, print_json
@@ -122,17 +123,17 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
         for node in leaving:
             if node.state in STAYING:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
-            elif not node.removing and (
-                node.state is NodeState.DEAD or (node.state is NodeState.DRAINED and node.name not in seats)
-            ):
-                refusal = await _remove(client, node) or refusal
+            elif _is_to_be_removed(node, seats):
+                refusal = await _remove(client, node, options.discard_unknown) or refusal
         if refusal is None:
             unrefused = reactor.seconds()
         elif reactor.seconds() - unrefused > LONGEST_REFUSAL:
             raise refusal
         if reactor.seconds() - told > TELL_EVERY and not options.json:
             told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
-            why = refusal.message if refusal else "`dfs status` shows what the move waits for"
+            why = "`dfs status` shows what the move waits for"
+            if refusal is not None:
+                why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
             print(f"{format_size(left)} left; {why}", file=sys.stderr)
         await pause(reactor, POLL)
         leaving = [node for node in await client.operator.nodes() if node.name in names]
@@ -187,14 +188,26 @@ def _is_let_go(path: str) -> bool:
     return True
 
 
-async def _remove(client: Client, node: NodeInfo) -> BadRequest | None:
+def _is_to_be_removed(node: NodeInfo, seats: Collection[str]) -> bool:
+    """Whether to ask for the removal now.  For a live disk it is repeated, because the answer says what it waits for.
+
+    :param seats: the disks that have a metadata member.
+    """
+    if node.state is NodeState.DEAD:
+        return not node.removing
+    return node.state is NodeState.DRAINED and node.name not in seats
+
+
+async def _remove(client: Client, node: NodeInfo, discard_unknown: bool) -> BadRequest | None:
     """Returns the refusal, if the disk cannot be removed now.
 
-    A refusal means that its state has changed since it was listed, so the next round decides again.  A dead disk may
-    have come back.  A drained one is drained anew whenever one of its chunks loses a replica elsewhere, which the
-    removal of another disk causes.  A second listing cannot confirm that, because listings lag behind the tables."""
+    The removal may wait for the owner.  Otherwise the disk's state has changed since it was listed, so the next round
+    decides again.  A dead disk may have come back.  A drained one is drained anew whenever one of its chunks loses a
+    replica elsewhere, which the removal of another disk causes.  A second listing cannot confirm that, because listings
+    lag behind the tables."""
+    change = NodeChange.REMOVE_WITH_UNKNOWN if discard_unknown else NodeChange.REMOVE
     try:
-        await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+        await client.operator.change(f"{node.name}/{node.node}", change)
     except FileNotFound:  # it is removed already, as when the request was sent again to a new leader
         pass
     except BadRequest as refusal:
@@ -233,6 +246,7 @@ def _flags(parser: Parser) -> None:
     examples = "examples:\n  dfs retire /mnt/disk2\n  dfs retire nas2:/mnt/a\n  dfs retire nas2\n  dfs retire 10.0.0.7"
     parser.take_names("[flags] DISK|MACHINE ...", examples)
     parser.add_argument("--dry-run", action="store_true", help="only say which disks are meant, and what has to move")
+    flags.discard_unknown(parser)
 
 
 def _check(options: argparse.Namespace) -> None:

@@ -463,7 +463,12 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return [Advice(mount), Advice("If it is lost, forget it.", commands=(("dfs", "node", "remove", subject),))]
     if kind is ProblemKind.UNKNOWN_REPLICAS:
         reason = "Files that were deleted may be among them. Delete again what you do not want."
-        return [Advice("Add the files that they belong to.", reason, (("dfs", "rebuild"),))]
+        rebuild = Advice("Add the files that they belong to.", reason, (("dfs", "rebuild"),))
+        if not any(disk.name == subject and disk.is_leaving for disk in layout.disks):
+            return [rebuild]
+        remove = ("dfs", "retire") if is_served else ("dfs", "node", "remove")
+        waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds them."
+        return [rebuild, Advice("Or give them up.", waits, ((*remove, subject, "--discard-unknown"),))]
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
         how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/by-hand.md)"
         return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]

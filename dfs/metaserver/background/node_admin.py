@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import MAX_MOVES, EndMaintenance, ForgetNode, ForgetReplicas, NodeDrained, Place
+from dfs.metaserver.healing.removals import Inspection
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import Balancing, DesiredState, Standing
@@ -44,12 +45,18 @@ async def _look_after(leader: Leader, number: int) -> bool:
         return False
     if entry.record.standing == Standing.MAINTENANCE and entry.life.until_ms <= leader.now_ms():
         await leader.services.database.propose(EndMaintenance(number, True), Changed)
-    if entry.life.wish == DesiredState.REMOVE and entry.record.standing in (Standing.DRAINED, Standing.DEAD):
-        return (entry.record.standing == Standing.DEAD or _have_all_told(leader)) and await _remove(leader, number)
+    if entry.life.wish != DesiredState.REMOVE:
+        return False
+
+    if entry.record.standing == Standing.DEAD:  # if its folder returns, it is readmitted
+        return await _remove(leader, number, entry.record.incarnation, None)
+    is_drained = entry.record.standing == Standing.DRAINED and _have_all_told(leader)
+    if is_drained and leader.objection_to_removal(number) is None:
+        return await _remove(leader, number, entry.record.incarnation, leader.inspection(number))
     return False
 
 
-async def _remove(leader: Leader, number: int) -> bool:
+async def _remove(leader: Leader, number: int, incarnation: bytes, inspection: Inspection | None) -> bool:
     """Take a page of what is recorded at the node off the record, and with the last of it the node itself."""
     database, removals = leader.services.database, leader.removals
     after = removals.next(number, leader.services.seconds())
@@ -65,4 +72,5 @@ async def _remove(leader: Leader, number: int) -> bool:
     if after:
         removals.scanned(number, leader.services.seconds())
         return False
+    removals.keep_inspection(incarnation, inspection)
     return (await database.propose(ForgetNode(number), Changed)).count == 0

@@ -12,7 +12,8 @@
       broken_links.py      pairs of nodes that do not reach one another
       pending.py           copies under way; retries.py: those that failed
       unplaceable.py       chunks that are lost, or have no place
-    balance.py           rebalancing: which nodes are too full; drains.py: which nodes are being emptied or removed
+    balance.py           rebalancing: which nodes are too full; drains.py: which nodes are being emptied
+    removals.py          when a node's folder may leave the cluster
     trimmer.py           which surplus replicas to remove; stale.py: and which outdated ones
     conversion.py        the decisions in a change of scheme
     collector.py         which replicas of deleted files to remove

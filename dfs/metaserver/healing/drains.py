@@ -1,4 +1,4 @@
-"""How far each drain and each removal of a node is.  Pure, for one leadership.
+"""How far the drain of each node is.  Pure, for one leadership.
 
 A node is drained when one scan of all its replicas found every chunk whole without it, and nothing was recorded or lost
 since the scan began; the second half is checked when the command is applied.  Scans follow one another while
@@ -17,7 +17,6 @@ from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import staying
 
 SCAN_AGAIN = 60.0  # seconds after a scan that found something left, while copies of it still wait
-REMOVE_AGAIN = 10.0  # seconds after a scan of a node that is to be removed left something
 
 
 @define
@@ -128,29 +127,3 @@ class Drains:
         if drain is None or drain.began is None:
             return 0
         return int(drain.copied / max(1.0, now - drain.began))
-
-
-class Removals:
-    """How far the removal of each node is: what is recorded at it is taken off the record a page at a time."""
-
-    def __init__(self) -> None:
-        self._after: dict[int, bytes] = {}
-        self._next_scan: dict[int, float] = {}
-
-    def next(self, node: int, now: float) -> bytes | None:
-        """The place after which the next page begins; None: later."""
-        return self._after.get(node, b"") if now >= self._next_scan.get(node, 0.0) else None
-
-    def passed(self, node: int, place: bytes) -> None:
-        """Replicas up to this place could not be taken off yet: they are left to another scan."""
-        self._after[node] = place
-
-    def scanned(self, node: int, now: float) -> None:
-        """The scan ended and left something."""
-        self._after.pop(node, None)
-        self._next_scan[node] = now + REMOVE_AGAIN
-
-    def forget(self, node: int) -> None:
-        """Stop tracking a node whose removal is complete."""
-        self._after.pop(node, None)
-        self._next_scan.pop(node, None)

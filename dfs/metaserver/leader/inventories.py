@@ -56,7 +56,7 @@ class InventoryTurns:
     def __init__(self) -> None:
         self._due: dict[int, float] = {}
         self._turns: dict[int, Turn] = {}
-        self._seen: set[int] = set()
+        self._seen: dict[int, int] = {}  # whose whole inventory was seen, and how many unknown replicas it had
         self._agreed: dict[int, tuple[int, float]] = {}  # the node's number then, and until when that spares it a turn
         self._all_are_due = self._is_recovering = False
         self._quiet_at = 0.0
@@ -65,7 +65,7 @@ class InventoryTurns:
         """The node may hold other replicas than recorded: its turn comes soon."""
         self._due[node] = 0.0
         self._agreed.pop(node, None)
-        self._seen.discard(node)
+        self._seen.pop(node, None)
         self._turns.pop(node, None)
 
     def due_by(self, latest: float) -> None:
@@ -102,6 +102,10 @@ class InventoryTurns:
     def may_delete(self, node: int) -> bool:
         """Whether orders to delete may go to the node."""
         return node in self._seen
+
+    def unknown(self, node: int) -> int | None:
+        """How many replicas of the node's last whole inventory the metadata did not know.  None while one is owed."""
+        return None if self._all_are_due else self._seen.get(node)
 
     def ask(self, node: int, now: float, number: int | None = None) -> bool:
         """Whether the answer to this heartbeat asks for an inventory.
@@ -142,7 +146,7 @@ class InventoryTurns:
         if turn.covered != LAST_PLACE or self._turns.get(node) is not turn:
             return False
         del self._turns[node]
-        self._seen.add(node)
+        self._seen[node] = turn.unknown
         if turn.number is not None:
             self._agreed[node] = turn.number, turn.heard + EVERY_IDLE
         return True

@@ -25,9 +25,9 @@ from dfs.metaserver.database import Cached
 from dfs.metaserver.healing.balance import Balance, Load
 from dfs.metaserver.healing.choice import LOST
 from dfs.metaserver.healing.collector import Collector
-from dfs.metaserver.healing.drains import Removals
 from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.rate_limit import RateLimit
+from dfs.metaserver.healing.removals import Inspection, Objection, Removals, objection
 from dfs.metaserver.healing.stale import StaleReplicas
 from dfs.metaserver.healing.streams import MOST_STREAMS, first_streams
 from dfs.metaserver.healing.trimmer import Trimmer
@@ -238,6 +238,18 @@ class Leader:
     def may_delete(self, number: int) -> bool:
         """Whether a node may delete a replica: it is not dead, its inventory is known, and no fork is open."""
         return self.inventories.may_delete(number) and self.is_alive(number) and not self.is_forked
+
+    def inspection(self, number: int) -> Inspection | None:
+        """What the inventory of a node's present process has shown, or None if it has not sent one yet."""
+        unknown = self.inventories.unknown(number)
+        if unknown is None:
+            return None
+        boot = self.liveness.boot(number)
+        return Inspection(boot, unknown, self.removals.may_discard(number, boot))
+
+    def objection_to_removal(self, number: int) -> Objection | None:
+        """Why a live node may not be forgotten yet.  Its position was compared with the lineage when it registered."""
+        return objection(self.inspection(number), self.liveness.boot(number), self.is_forked, is_contained=True)
 
     def balance(self, threshold: int) -> Balance:
         """How evenly the nodes are filled now.

@@ -8,6 +8,9 @@ again, both live, and the new one must stop.  A heartbeat of a process that anot
 A folder whose numbers are below what was recorded of it was put back to an older copy (S85).  It is told to count
 on above them, so that its next inventory can take off the record what it lacks.
 
+A folder whose node was forgotten is refused as removed only with the proof of dfs.metaserver.healing.removals.
+Otherwise it is readmitted.
+
 Every metadata server hears every heartbeat, but only the leader takes results and gives jobs.  Results are recorded
 through Raft before the answer, because the chunk server forgets them once a leader has them.
 """
@@ -23,18 +26,20 @@ from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.cluster.feature_level import FAST_SHARDS
+from dfs.metaserver.healing.removals import objection
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
 from dfs.metaserver.requests.at_rest import check_admitted
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.lineage import Lineage
+from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
@@ -78,7 +83,9 @@ class ChunkServerRequests:
             await leader.feature_level.pin(FAST_SHARDS)
         known = await services.database.look(_known, request.incarnation)
         leader.check()
-        if known is not None:
+        if known is None:
+            self._refuse_removed(leader, request)
+        else:
             self._refuse_clone(leader, known, request)
         highest = known.record.highest if known is not None and request.number < known.record.highest else 0
         if known is None or known.record.rack != request.rack:
@@ -92,6 +99,16 @@ class ChunkServerRequests:
             leader.inventories.wanted(number)
         interval_ms = int(services.config.heartbeat_interval * 1000)
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False, highest=highest)
+
+    def _refuse_removed(self, leader: Leader, request: Register) -> None:
+        """Raises Forbidden if this leader has forgotten the folder's node, and knows that the folder may be erased."""
+        inspection = leader.removals.last_inspection(request.incarnation)
+        is_contained = request.position is None or contains(self._services.machine.lineage, request.position)
+        if objection(inspection, request.boot, leader.is_forked, is_contained) is None:
+            raise Forbidden(  # supervisors of all releases look for these words (dfs.runtime.supervisor.REMOVED)
+                f"the folder of {quoted(request.name)} belongs to a node that was removed",
+                hint="to use the disk again, give `dfs serve` or the chunk server an empty folder on it",
+            )
 
     def _refuse_clone(self, leader: Leader, known: _Known, request: Register) -> None:
         """
@@ -184,7 +201,10 @@ class ChunkServerRequests:
             services.alarms.set(ProblemKind.CLONE, peer.name, sentence, server=node)
             raise Forbidden(sentence, hint="stop one of the two immediately")
         if heard is Beat.RETURNED:
-            await services.database.propose(NodeReturned(node), Changed)
+            try:
+                await services.database.propose(NodeReturned(node), Changed)
+            except Forbidden:  # another folder took its name meanwhile, and a registration gets it back once it is free
+                return self._answer(leader, register=True)
             leader.check()
             leader.liveness.known(node, False, services.seconds())
         services.roster.beat(beat, services.seconds())

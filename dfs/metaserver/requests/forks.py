@@ -57,5 +57,6 @@ class ForkRequests:
     async def end(self, request: m.EndForks) -> m.Done:
         leader = self._leading()
         await self._services.database.propose(request, Changed)
+        leader.inventories.recovered(self._services.seconds())  # during the fork, ended files counted as unknown
         await leader.run("forks")
         return m.Done()

@@ -13,6 +13,7 @@ from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.cluster.roster import ChunkServerEntry
 from dfs.metaserver.healing.debt import allowed, redundancy
 from dfs.metaserver.healing.drains import Left
+from dfs.metaserver.healing.removals import Objection
 from dfs.metaserver.leader.activity import rebalanced
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.replication import staying
@@ -41,6 +42,7 @@ from dfs.protocol.values import NodeNumber, NodeState
 from dfs.runtime.units import format_size
 
 MAX_THRESHOLD = 500  # per mille
+REMOVALS = (NodeChange.REMOVE, NodeChange.REMOVE_WITH_UNKNOWN)
 
 
 class NodeRequests:
@@ -99,12 +101,17 @@ class NodeRequests:
         await leader.run("table changes")  # so that the request is judged by the present state
         number, entry = self._find(leader, request)
         sentences = await self._consequences(leader, number, entry, request)
-        if not request.dry_run:
+        if request.change is NodeChange.REMOVE_WITH_UNKNOWN and not request.dry_run:
+            leader.removals.allow_discarding(number, leader.liveness.boot(number))
+
+        is_repeated = request.change in REMOVALS and entry.life.wish == DesiredState.REMOVE
+        if not request.dry_run and not is_repeated:
             await self._services.database.propose(self._command(leader, number, request), Changed)
             leader.check()
             await leader.run("table changes")
             if request.change is NodeChange.UNDRAIN:  # replicas that are still there may be off the record
                 leader.inventories.wanted(number)
+                leader.removals.forget(number)
         info = self._info(leader, number)
         assert info is not None  # a node is forgotten by a later step
         return NodeAnswer(info, sentences)
@@ -117,7 +124,7 @@ class NodeRequests:
         if not found:
             raise FileNotFound(f"there is no chunk server {request.name!r}", hint="see `dfs node list`")
         number, entry = found[-1]
-        if len(found) > 1 and (request.change is NodeChange.REMOVE or entry.record.standing == Standing.DEAD):
+        if len(found) > 1 and (request.change in REMOVALS or entry.record.standing == Standing.DEAD):
             each = ", ".join(f"{request.name}/{each} is {leader.state(each).name.lower()}" for each, _ in found)
             raise BadRequest(f"{len(found)} nodes have had this name: {each}", hint="choose one by its name and number")
         return number, entry
@@ -132,14 +139,14 @@ class NodeRequests:
                 return commands.BeginMaintenance(number, leader.now_ms() + request.duration_ms)
             case NodeChange.END_MAINTENANCE:
                 return commands.EndMaintenance(number, False)
-            case NodeChange.REMOVE:
+            case NodeChange.REMOVE | NodeChange.REMOVE_WITH_UNKNOWN:
                 return commands.RemoveNode(number)
 
     async def _consequences(
         self, leader: Leader, number: int, entry: ChunkServerEntry, request: ChangeNode
     ) -> tuple[str, ...]:
         """What will happen, in sentences.  Raises BadRequest."""
-        name, record = entry.record.name, entry.record
+        name = entry.record.name
         match request.change:
             case NodeChange.DRAIN:
                 wanted = await self._services.database.read(queries.most_wanted, number)
@@ -152,14 +159,8 @@ class NodeRequests:
                 return (f"{name} may be away for {seconds} s; until then its chunks are not copied elsewhere",)
             case NodeChange.END_MAINTENANCE:
                 return (f"{name} counts as dead again if it is silent",)
-            case NodeChange.REMOVE:
-                if record.standing == Standing.DRAINING:
-                    left = leader.copies.drains.left(number) or Left(record.chunks, record.bytes)
-                    hint = f"wait until it is drained: dfs node drain {name} --wait"
-                    raise BadRequest(f"{name} is still being drained (chunks left: {left.chunks})", hint=hint)
-                if record.standing not in (Standing.DRAINED, Standing.DEAD):
-                    raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {name}`")
-                return (f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere",)
+            case NodeChange.REMOVE | NodeChange.REMOVE_WITH_UNKNOWN:
+                return _removal_consequences(leader, number, entry, request.change is NodeChange.REMOVE_WITH_UNKNOWN)
 
     def _drain_consequences(self, leader: Leader, number: int, entry: ChunkServerEntry, wanted: int) -> tuple[str, ...]:
         """:param wanted: copies of some chunk that it holds."""
@@ -243,6 +244,34 @@ class NodeRequests:
         self._leading()
         _check_limit(request.limit)
         return await self._services.database.read(eventlog.page, request.after, request.limit)
+
+
+def _removal_consequences(leader: Leader, number: int, entry: ChunkServerEntry, may_discard: bool) -> tuple[str, ...]:
+    """Say what a removal waits for.  Raises BadRequest if it cannot begin, or has begun and waits for the owner."""
+    record = entry.record
+    name = record.name
+    has_begun = entry.life.wish == DesiredState.REMOVE
+    if record.standing == Standing.DRAINING and not has_begun:
+        left = leader.copies.drains.left(number) or Left(record.chunks, record.bytes)
+        hint = f"wait until it is drained: dfs node drain {name} --wait"
+        raise BadRequest(f"{name} is still being drained (chunks left: {left.chunks})", hint=hint)
+    if record.standing not in (Standing.DRAINING, Standing.DRAINED, Standing.DEAD):
+        raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {name}`")
+
+    sentence = f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere"
+    objection = None if record.standing == Standing.DEAD else leader.objection_to_removal(number)
+    if objection is Objection.FORK:
+        reason = f"the removal of {name} waits, because the cluster's history has forked"
+        hint = "`dfs status` shows how to end the fork"
+    elif objection is Objection.UNKNOWN_REPLICAS and not may_discard:
+        reason = f"the removal of {name} waits, because it holds data of files that the cluster does not know"
+        hint = "add these files with `dfs rebuild`, or give them up by adding --discard-unknown to this command"
+    else:
+        return (sentence,)
+
+    if has_begun:  # so that `dfs retire`, which asks again and again, does not wait for ever
+        raise BadRequest(reason, hint=hint)
+    return sentence, f"{reason}; {hint}"
 
 
 def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:

@@ -66,6 +66,7 @@ class NodeChange(enum.IntEnum):
     MAINTENANCE = 3
     END_MAINTENANCE = 4
     REMOVE = 5
+    REMOVE_WITH_UNKNOWN = 6  # even if it holds replicas that the metadata does not know; from level 8 on
 
 
 @record

@@ -234,7 +234,10 @@ class Hunt:
             places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
             awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
             nodes = [node for node in nodes if node.name not in awaited]  # these may have the last copies
+            unknown = [each for each in health.problems if each.kind is ProblemKind.UNKNOWN_REPLICAS]
             for node in nodes:  # an old state may have disks that were retired since, or a retirement may be half done
+                if node.removing and any(each.subject == node.name for each in unknown):
+                    return UNKNOWN  # it is not removed while it holds them
                 if node.name not in places or node.state in (NodeState.DRAINING, NodeState.DRAINED):
                     await owner.retire(node.name, 0.0)
                     return f"{node.name} does not leave"

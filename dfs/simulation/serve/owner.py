@@ -254,7 +254,8 @@ class Owner:
         """`dfs rebuild`.  Raises DFSError."""
         state = next(machine.state for machine in self.machines if machine.state)
         async with self.client() as client:
-            addresses = tuple(node.address for node in await client.operator.nodes() if node.state is NodeState.ALIVE)
+            nodes = await client.operator.nodes()
+        addresses = tuple(node.address for node in nodes if node.state not in (NodeState.DEAD, NodeState.SUSPECT))
         settings = Settings(state.key, state.addresses, addresses, False, True, PATIENCE)
         await Rebuild(self._host.runtime, settings, lambda finding: None).run()
 

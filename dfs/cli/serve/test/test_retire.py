@@ -97,7 +97,7 @@ class RemovalTests(SynchronousTestCase):
             membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
             folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
         )
-        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False)
+        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False, discard_unknown=False)
         retiring = Deferred.fromCoroutine(retire.retire(client, options, clock))
         clock.pump([retire.POLL] * 200)
         return retiring
@@ -140,7 +140,7 @@ class RemovalTests(SynchronousTestCase):
                 await client.folders.set_redundancy("", Scheme.copies(3))
                 for _ in range(12):
                     await owner.store(owner.machines[0], b"content")
-                options = SimpleNamespace(names=["nasa-4", "nasa-5"], dry_run=False, json=False)
+                options = SimpleNamespace(names=["nasa-4", "nasa-5"], dry_run=False, json=False, discard_unknown=False)
                 await retire.retire(client, options, world.clock)
                 return len(await client.operator.nodes())
 
@@ -180,7 +180,7 @@ class KeyTests(SynchronousTestCase):
             membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
             folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
         )
-        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False)
+        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False, discard_unknown=False)
         retiring = Deferred.fromCoroutine(retire.retire(client, options, self.clock))
         self.clock.advance(retire.POLL)
         return retiring

@@ -35,11 +35,20 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import Balancing, DesiredState, MemberRecord, NodeRecord, NumberRecord, Standing
+from dfs.metaserver.tables.records import (
+    Balancing,
+    DesiredState,
+    MemberRecord,
+    NodeAdminRecord,
+    NodeRecord,
+    NumberRecord,
+    Standing,
+)
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.messages import Done, EventKind
 
+READMISSION_LEVEL = 8  # from which a forgotten folder is taken in again
 OF_LATE_MS = 3_600_000
 MOST_RETURNS = 16
 MAX_MAINTENANCE_MS = 7 * 24 * 3600 * 1000
@@ -80,10 +89,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
         return _join(state, command)
     record = state.node(number)
     if record is None:
-        raise Forbidden(
-            f"the folder of {quoted(command.name)} belongs to a node that was removed",
-            hint="to use the disk again, give `dfs serve` or the chunk server an empty folder on it",
-        )
+        return _readmit(state, command)
     if record.name != command.name:
         raise Forbidden(
             f"this folder belongs to {quoted(record.name)}, not {quoted(command.name)}",
@@ -132,6 +138,19 @@ def _join(state: Transaction, command: RegisterNode) -> NodeRegistered:
     note(state, EventKind.JOINED, number, f"at {command.address}, rack {quoted(command.rack)}")
     state.tell(NodeChanged(number))
     return NodeRegistered(number, joined=True, returned=False)
+
+
+def _readmit(state: Transaction, command: RegisterNode) -> NodeRegistered:
+    """Take a forgotten folder in again, as a new node that is being removed (dfs.metaserver.healing.removals)."""
+    if not state.has_level(READMISSION_LEVEL):
+        raise Unavailable(
+            f"{quoted(command.name)} was forgotten, and waits until the cluster can check what its folder holds",
+            hint="upgrade all metadata servers, and keep the disk as it is",
+        )
+    registered = _join(state, command)
+    state.put(schema.NODE_ADMIN, registered.node, NodeAdminRecord(wish=int(DesiredState.REMOVE)))
+    _stand(state, registered.node, Standing.DRAINING, EventKind.REMOVING, "it had been forgotten, and has returned")
+    return registered
 
 
 def died(state: Transaction, command: NodeDied) -> Changed:
@@ -294,7 +313,7 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
     else:
         return Changed(0)
     note(state, EventKind.REMOVED, command.node)
-    state.put_node(command.node, None)  # its number and its folder's incarnation stay, and never return
+    state.put_node(command.node, None)  # its number never returns; its folder's incarnation stays known
     state.put(schema.NODE_ADMIN, command.node, None)
     if state.number(schema.NODE_NAMES, record.name) == command.node:
         state.put(schema.NODE_NAMES, record.name, None)

@@ -9,7 +9,8 @@ from dfs.metaserver.apply.answers import NodeRegistered
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.machine import MAX_STEP_MS
 from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import Standing
+from dfs.metaserver.tables.records import DesiredState, Standing
+from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.limits import MAX_SENTENCE
@@ -245,16 +246,33 @@ class RemovalTests(StandingCase):
         self.assertIsNone(queries.node(self.bench.machine.store, 1))
         self.assertEqual(self.kinds()[-1], EventKind.REMOVED)
 
-    def test_folder_never_returns(self) -> None:
-        """The folder of a node that was removed is refused, so that its process ends; its name is free for another
-        folder, under a number of its own."""
-        self.bench.do(commands.NodeDied(1))
-        self.bench.do(commands.RemoveNode(1))
-        self.bench.do(commands.ForgetNode(1))
-        with self.assertRaises(Forbidden):
-            self.bench.node("chunk-1")
+    def forget(self) -> None:
+        for command in (commands.NodeDied(1), commands.RemoveNode(1), commands.ForgetNode(1)):
+            self.bench.do(command)
+
+    def test_forgotten_folder_returns(self) -> None:
+        """It gets a new number, and is being drained and removed."""
+        self.bench.upgrade()
+        self.forget()
+        self.assertEqual(self.bench.node("chunk-1"), 6)
+        self.assertEqual(self.standing(6), Standing.DRAINING)
+        self.assertEqual(queries.life(self.bench.machine.store, 6).wish, DesiredState.REMOVE)
+
+    def test_forgotten_folder_during_an_upgrade(self) -> None:
+        """Members of 0.5.0 would not record it, so it waits.  It is not refused as removed (S39)."""
+        self.bench.do(commands.PinMember(pin_of(7), bytes(16)))
+        self.forget()
+        self.assertIn("upgrade", self.assertRaises(Unavailable, self.bench.node, "chunk-1").hint)
+
+    def test_name_of_a_forgotten_folder(self) -> None:
+        """It is free for another folder.  The forgotten one then waits, or returns under another name."""
+        self.bench.upgrade()
+        self.forget()
         answer = self.bench.do(commands.RegisterNode("chunk-1", b"another folder..", "h:1", ""))
         self.assertEqual((answer.node, answer.joined), (6, True))
+        self.assertRaises(Unavailable, self.bench.node, "chunk-1")
+        answer = self.bench.do(commands.RegisterNode("returned", b"chunk-1".ljust(16, b"."), "h:2", ""))
+        self.assertEqual(queries.life(self.bench.machine.store, answer.node).wish, DesiredState.REMOVE)
 
     def test_return_of_a_node_that_is_removed(self) -> None:
         """It comes back in the middle: it is draining, and nothing more of it is forgotten until it is drained."""

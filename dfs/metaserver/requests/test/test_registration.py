@@ -8,8 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver import database
 from dfs.metaserver.apply.commands import Command, RegisterNode
 from dfs.metaserver.apply.table import encode_command
+from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.test.cluster import Chunk, Cluster
+from dfs.protocol import messages as m
+from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import NodeState
+from dfs.runtime.supervisor import REMOVED
 
 
 class RegistrationTests(SynchronousTestCase):
@@ -113,3 +117,105 @@ class RegistrationTests(SynchronousTestCase):
         assert term is not None
         self.assertEqual({term.state(number) for number in term.services.roster.numbers()}, {NodeState.ALIVE})
         self.assertEqual([command for command in proposed if isinstance(command, RegisterNode)], [])
+
+
+class ForgottenFolderTests(SynchronousTestCase):
+    """The refusal of a folder as removed is the proof that it may be erased."""
+
+    def setUp(self) -> None:
+        self.cluster = Cluster()
+        self.addCleanup(self.cluster.stop)
+
+    def listed(self) -> list[m.NodeInfo]:
+        """The nodes of the name chunk-1."""
+        return [each for each in self.cluster.done(m.ListNodes(0, 100), m.NodePage).nodes if each.name == "chunk-1"]
+
+    def change(self, change: m.NodeChange) -> None:
+        self.cluster.done(m.ChangeNode("chunk-1", change, 0, False), m.NodeAnswer)
+
+    def until_dead(self, chunk: Chunk) -> None:
+        chunk.silent = True
+        self.cluster.world.run_until(lambda: self.listed()[-1].state is NodeState.DEAD, 30.0)
+        self.cluster.world.run(0.5)  # the leader's opinion comes a moment before the record
+
+    def forget_dead(self, chunk: Chunk) -> None:
+        self.until_dead(chunk)
+        self.change(m.NodeChange.REMOVE)
+        self.cluster.world.run_until(lambda: not self.listed(), 30.0)
+
+    def forget_live(self, chunk: Chunk) -> None:
+        """It is silent in the end, so it has not heard of that."""
+        self.change(m.NodeChange.DRAIN)
+        self.cluster.world.run_until(lambda: self.listed()[0].state is NodeState.DRAINED, 30.0)
+        chunk.silent = True
+        self.change(m.NodeChange.REMOVE)
+        self.cluster.world.run_until(lambda: not self.listed(), 30.0)
+
+    def is_readmitted(self, chunk: Chunk) -> bool:
+        """Let it speak until it is refused as removed.  Returns whether it was a node once more before that."""
+        number, chunk.silent = chunk.node, False
+        self.cluster.world.run_until(lambda: bool(chunk.refused), 30.0)
+        self.assertIn(REMOVED[1], chunk.refused[0].message)
+        return chunk.node != number
+
+    def started(self) -> Chunk:
+        self.cluster.start(2)
+        return self.cluster.chunk("chunk-1")
+
+    def test_forgotten_alive(self) -> None:
+        """The process that the leader has inspected is refused at once."""
+        chunk = self.started()
+        self.forget_live(chunk)
+        self.assertFalse(self.is_readmitted(chunk))
+
+    def test_forgotten_dead(self) -> None:
+        """It is inspected first, even if its process is the same (S85)."""
+        chunk = self.started()
+        self.forget_dead(chunk)
+        self.assertTrue(self.is_readmitted(chunk))
+
+    def test_started_again(self) -> None:
+        """The folder may have been anywhere in between (S85)."""
+        chunk = self.started()
+        self.forget_live(chunk)
+        chunk.boot = b"started again..."
+        self.assertTrue(self.is_readmitted(chunk))
+
+    def test_has_served_another_branch(self) -> None:
+        """That counts also if the owner has already chosen against that branch (S85)."""
+        chunk = self.started()
+        self.forget_live(chunk)
+        chunk.position = Lineage((Run(5, 1),), 9, 9)
+        self.cluster.done(m.EndForks((m.Fork(chunk.position, "elsewhere"),)), m.Done)
+        number, chunk.silent = chunk.node, False
+        self.cluster.world.run_until(lambda: chunk.node != number or bool(chunk.refused), 30.0)
+        self.assertEqual(chunk.refused, [])
+
+    def test_half_upgraded(self) -> None:
+        """At level 7 a live node is removed as before, and one that was forgotten dead is not refused (S39)."""
+        self.patch(feature_level, "LEVEL", 7)
+        chunk = self.started()
+        self.forget_live(chunk)
+        self.assertFalse(self.is_readmitted(chunk))
+
+        chunk.boot = b"started again..."
+        self.cluster.world.run(1.0)
+        chunk.refused.clear()
+        self.cluster.world.run(5.0)
+        self.assertEqual(chunk.refused, [])
+        self.assertIn("was forgotten, and waits", "".join(chunk.put_off))
+
+    def test_name_is_only_borrowed(self) -> None:
+        """A forgotten folder takes its name from a silent successor, which gets it back afterwards."""
+        old = self.started()
+        self.forget_dead(old)
+        successor = Chunk(self.cluster, 9)
+        successor.name = old.name
+        successor.start()
+        self.cluster.world.run_until(lambda: bool(successor.node), 30.0)
+        self.until_dead(successor)
+        self.assertTrue(self.is_readmitted(old))
+
+        successor.silent = False
+        self.cluster.world.run(5.0)
+        self.assertEqual([(each.node, each.state) for each in self.listed()], [(successor.node, NodeState.ALIVE)])
