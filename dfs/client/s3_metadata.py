@@ -48,6 +48,12 @@ class MetadataTooLarge(BadRequest):
 def _http_date(second: int) -> str:
     return format_date_time(second)
 
+# The keys of a bucket's properties.  Each has a row in dfs.client.sync.bucket_settings.
+LOCATION = f"{S3}location"
+OWNERSHIP = f"{S3}ownership"
+DEFAULT_ENCRYPTION = f"{S3}encryption"
+WEBSITE_INDEX = f"{S3}website-index"
+WEBSITE_ERROR = f"{S3}website-error"
 DROPS_SLASHES = "dfs.s3.drops-slashes"
 """A property of a bucket.  As at MinIO, the key ``/a//b`` then means ``a/b``."""
 

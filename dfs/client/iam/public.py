@@ -28,7 +28,7 @@ from dfs.client.iam.document import (
 from dfs.client.iam.statement import Gap, ParsedStatement, check_size, written
 from dfs.protocol.messages import Action, PublicPolicy, Right, Rule, Statement
 from dfs.protocol.messages.permits import ATTRIBUTES
-from dfs.protocol.messages.public import merged
+from dfs.protocol.messages.public import PublicBlock, merged
 from dfs.protocol.messages.users import MAX_RULE_BYTES, MAX_RULES
 from dfs.protocol.patterns import OWN_NAME, Pattern
 from dfs.protocol.rights.statements import as_permits, completed, public_actions
@@ -48,6 +48,14 @@ ACTIONS = {
     "s3:AbortMultipartUpload": 0,
     "s3:ListMultipartUploadParts": 0,
 }
+BLOCKS = {
+    "BlockPublicAcls": PublicBlock.NEW_ACLS,
+    "IgnorePublicAcls": PublicBlock.ACLS,
+    "BlockPublicPolicy": PublicBlock.NEW_POLICIES,
+    "RestrictPublicBuckets": PublicBlock.POLICIES,
+}
+"""The elements of a public access block in S3."""
+
 _RIGHTS = {action.lower(): int(rights) for action, rights in ACTIONS.items()}
 _OF_VERSIONS = {"s3:getobjectversion": "s3:GetObject", "s3:listbucketversions": "s3:ListBucket"}
 """Each is accepted beside its action for present objects, and adds nothing."""

@@ -14,7 +14,8 @@ s3        the routes to and from a bucket
 cluster   the route to another cluster, which a mirror takes
 bucket    the calls to an S3 service, and their errors
 bucket_settings
-          what a bucket has beside its objects
+          the table of what a bucket has beside its objects, and of what carries it
+exposure  whether a folder is more public than the bucket that its files come from
 objects   an object's headers as a file's properties, and back
 mirror/   keeps a top folder current in another place
 importing/

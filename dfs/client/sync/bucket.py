@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
@@ -26,6 +26,7 @@ from botocore.utils import parse_timestamp
 from xxhash import xxh3_128
 
 from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
@@ -315,6 +316,18 @@ class Bucket:
     def at(self, path: str, version: str = "") -> dict[str, str]:
         """The parameters that name an object."""
         return {"Bucket": self.name, "Key": self.prefix + path} | ({"VersionId": version} if version else {})
+
+    async def settings(self, among: Iterable[BucketSetting] = SETTINGS) -> AsyncIterator[str]:
+        """The title of each setting that the bucket has, or that could not be read.  Raises Unavailable."""
+        for row in among:
+            try:
+                if row.probe and row.probe.is_set(await self.service.call(row.probe.operation, Bucket=self.name)):
+                    yield row.title
+            except Unavailable:
+                raise
+            except DFSError as error:
+                if not isinstance(error, (FileNotFound, *UNSUPPORTED)):
+                    yield f"{row.title} (could not be read)"
 
     def entries(self) -> Listing:
         """Every object, by its path below the prefix, in the service's order."""

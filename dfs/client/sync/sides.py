@@ -194,14 +194,12 @@ class _Sides:
 
     async def _make_bucket(self, route: BucketRoute, tells: bool) -> None:
         """A copy gets a marker, so that it stays while it is empty.  The settings that it does not get are named."""
-        from dfs.client.sync.bucket_settings import settings_of
-
         is_whole = not route.bucket.prefix
         if route.prefix and (is_whole or route.prefix == top_folder(route.prefix)) and not self.options.dry_run:
             with suppress(FileExists):
                 await self.client.folders.make(route.prefix)
                 tells = True
-        if is_whole and tells and (settings := [title async for title in settings_of(route.bucket)]):
+        if is_whole and tells and (settings := [title async for title in route.bucket.settings()]):
             self.observer.warn(f"{S3}{route.bucket.name} has settings that are not copied: {', '.join(settings)}")
 
     async def _move_bucket(self, route: BucketRoute, top: str) -> None:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.client.s3_metadata import MAX_BUCKET_TAGS, S3, with_tags
+from dfs.client.s3_metadata import LOCATION, MAX_BUCKET_TAGS, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
 from dfs.gateway.s3.auth.signature import REGION
@@ -21,7 +21,6 @@ from dfs.protocol.messages import Action, Right
 from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.values import Properties
 
-LOCATION = f"{S3}location"
 MAX_BUCKETS = 10_000  # of one page
 
 

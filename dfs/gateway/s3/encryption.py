@@ -6,7 +6,7 @@ asks for encryption is refused.  Keys of customers and of KMS are never supporte
 
 from __future__ import annotations
 
-from dfs.client.s3_metadata import S3, checked
+from dfs.client.s3_metadata import DEFAULT_ENCRYPTION, checked
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
@@ -16,8 +16,6 @@ from dfs.gateway.services import Services
 HEADER = "x-amz-server-side-encryption"
 AES256 = "AES256"
 KMS = ("aws:kms", "aws:kms:dsse", "aws:fsx")
-DEFAULT = f"{S3}encryption"
-"""The property of a bucket that has a default."""
 
 MAY_ASK = ("PutObject", "PostObject", "CopyObject", "CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload")
 REPORTED = (*MAY_ASK, "UploadPartCopy", "GetObject", "HeadObject")
@@ -72,7 +70,7 @@ class Encryption:
 
 
 async def get(call: Call) -> Response:
-    if not (await call.own_bucket()).properties.get(DEFAULT) or not (await call.fs.users.whoami()).at_rest:
+    if not (await call.own_bucket()).properties.get(DEFAULT_ENCRYPTION) or not (await call.fs.users.whoami()).at_rest:
         raise S3Error("ServerSideEncryptionConfigurationNotFoundError", "the bucket has no default encryption")
     rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": AES256}, "BucketKeyEnabled": "false"}
     return answer("ServerSideEncryptionConfiguration", {"Rule": rule})
@@ -89,10 +87,10 @@ async def put(call: Call) -> Response:
         raise S3Error("InvalidArgument", f"a KMS key cannot be combined with {AES256}")
     if not (await call.fs.users.whoami()).at_rest:
         raise _not_encrypted()
-    await call.change_properties(lambda former: checked(former.changed({DEFAULT: AES256})))
+    await call.change_properties(lambda former: checked(former.changed({DEFAULT_ENCRYPTION: AES256})))
     return Response()
 
 
 async def delete(call: Call) -> Response:
-    await call.change_properties(lambda former: former.changed({DEFAULT: None}))
+    await call.change_properties(lambda former: former.changed({DEFAULT_ENCRYPTION: None}))
     return Response(204)

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
-from dfs.client.iam.public import exact_public, render_policy
-from dfs.client.s3_metadata import S3
+from dfs.client.iam.public import BLOCKS, exact_public, render_policy
+from dfs.client.s3_metadata import OWNERSHIP
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element
@@ -24,13 +24,7 @@ CANNED = {
     "public-read": PERMISSIONS["READ"],
     "public-read-write": PERMISSIONS["READ"] | PERMISSIONS["WRITE"],
 }
-BLOCKS = {
-    "BlockPublicAcls": PublicBlock.NEW_ACLS,
-    "IgnorePublicAcls": PublicBlock.ACLS,
-    "BlockPublicPolicy": PublicBlock.NEW_POLICIES,
-    "RestrictPublicBuckets": PublicBlock.POLICIES,
-}
-OWNERSHIP, NO_ACL = f"{S3}ownership", "BucketOwnerEnforced"
+NO_ACL = "BucketOwnerEnforced"
 OWNERSHIPS = (NO_ACL, "BucketOwnerPreferred", "ObjectWriter")  # objects have no owner, so the others mean the same
 _GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="{}"'
 

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from attrs import evolve
 
 from dfs.client.names import is_bucket_name
-from dfs.client.s3_metadata import S3, checked
+from dfs.client.s3_metadata import WEBSITE_ERROR, WEBSITE_INDEX, checked
 from dfs.gateway import origin
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Buckets, Call
@@ -20,7 +20,6 @@ from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.errors import DFSError
 
-INDEX, ERROR = f"{S3}website-index", f"{S3}website-error"
 PASSED = ("range", "if-range", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "origin")
 """The headers of a visitor that reach GetObject."""
 MISSING = (400, 403, 404)  # a visitor does not learn which private objects there are
@@ -28,9 +27,9 @@ MISSING = (400, 403, 404)  # a visitor does not learn which private objects ther
 
 async def get(call: Call) -> Response:
     properties = (await call.own_bucket()).properties
-    if not (index := properties.get(INDEX)):
+    if not (index := properties.get(WEBSITE_INDEX)):
         raise S3Error("NoSuchWebsiteConfiguration", "the bucket is not a website", BucketName=call.bucket)
-    error = {"Key": properties.get(ERROR)} if properties.get(ERROR) else None
+    error = {"Key": properties.get(WEBSITE_ERROR)} if properties.get(WEBSITE_ERROR) else None
     return answer("WebsiteConfiguration", {"IndexDocument": {"Suffix": index}, "ErrorDocument": error})
 
 
@@ -43,12 +42,13 @@ async def put(call: Call) -> Response:
     index, error = document.findtext("IndexDocument/Suffix", ""), document.findtext("ErrorDocument/Key")
     if not index or "/" in index:
         raise S3Error("InvalidArgument", "give an index document without a slash, such as index.html")
-    await call.change_properties(lambda former: checked(former.changed({INDEX: index, ERROR: error or None})))
+    pages = {WEBSITE_INDEX: index, WEBSITE_ERROR: error or None}
+    await call.change_properties(lambda former: checked(former.changed(pages)))
     return Response()
 
 
 async def delete(call: Call) -> Response:
-    await call.change_properties(lambda former: former.changed({INDEX: None, ERROR: None}))
+    await call.change_properties(lambda former: former.changed({WEBSITE_INDEX: None, WEBSITE_ERROR: None}))
     return Response(204)
 
 
@@ -76,7 +76,7 @@ async def visit(
         bucket = await buckets.find(name, cached=True) if is_bucket_name(name) else None
     except DFSError:
         return _plain(503, "The website is not available at the moment.")
-    if bucket is None or not (index := bucket.properties.get(INDEX)):
+    if bucket is None or not (index := bucket.properties.get(WEBSITE_INDEX)):
         return _plain(404, "There is no such website.")
     key = request.path.removeprefix("/")
     is_folder = not key.rpartition("/")[2]
@@ -85,7 +85,7 @@ async def visit(
     if not is_folder and (await fetch(f"{key}/{index}", "HEAD")).status == 200:
         query = quote(request.raw_query, safe="%&=+;,/:@")
         return _plain(302, "This is a folder.", Location=f"./{quote(key.rpartition('/')[2])}/{query and '?'}{query}")
-    if (error := bucket.properties.get(ERROR)) and (page := await fetch(error)).status == 200:
+    if (error := bucket.properties.get(WEBSITE_ERROR)) and (page := await fetch(error)).status == 200:
         page.status = 404
         return page
     return _plain(404, "There is no such page.")

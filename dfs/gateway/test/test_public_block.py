@@ -2,7 +2,7 @@
 
 import json
 
-from dfs.gateway.s3.public import BLOCKS
+from dfs.client.iam.public import BLOCKS
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages import Right, Rule

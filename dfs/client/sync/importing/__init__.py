@@ -14,7 +14,7 @@ plan      what one name needs, or why it is in conflict
 versions  one pass over the names of a bucket
 move      the passes that also erase at the source
 eraser    the requests for that
-settings  versioning, locks, lifecycle, policy, quota, CORS, tags and notifications of a bucket
+settings  reads the settings of a bucket at the source
 users     users, keys and policies
 iam_export
           reads MinIO's export of those

@@ -5,8 +5,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from contextlib import suppress
-from functools import reduce
-from operator import or_
 from typing import Any
 
 from attrs import evolve
@@ -14,7 +12,8 @@ from attrs import evolve
 from dfs.client.errors import ClusterFull, DFSError, FileExists, PermissionDenied, Unavailable
 from dfs.client.health.words import count
 from dfs.client.names import is_bucket_name
-from dfs.client.sync.bucket_settings import SETTINGS, settings_of
+from dfs.client.sync import bucket_settings as table
+from dfs.client.sync.exposure import Exposure
 from dfs.client.sync.importing import settings
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.move import BucketMove
@@ -26,7 +25,7 @@ from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport
 from dfs.client.sync.s3 import FromBucket
-from dfs.protocol.messages import MOVE_NOTE, ExpiryRule, Rule, Versioning
+from dfs.protocol.messages import MOVE_NOTE, Public, Versioning
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Provenance
 from dfs.runtime.units import format_size
@@ -90,7 +89,7 @@ class BucketImport:
         self.totals = found = await (await self._pass()).survey()
         self._keep_versioning_unless_needed()
         if ImportRecord.of(folder.settings.properties) is None:
-            await self._check_own_settings(folder.settings.public.rules(self._folder))
+            await self._check_own_settings(folder.settings.public)
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
@@ -107,7 +106,7 @@ class BucketImport:
         was_moved = self._surveyed.moved is not None and self._surveyed.made_ms == self._record.made_ms
         is_needed = self._mode is not None and self.totals.needs_versioning
         if was_moved and not is_needed:
-            self._wanted = [pair for pair in self._wanted if not isinstance(pair[0], settings.VersioningSetting)]
+            self._wanted = [(setting, value) for setting, value in self._wanted if setting.row is not table.VERSIONING]
 
     async def reclaimable(self) -> Reclaimable:
         """What MinIO is sure to free on its drives when this bucket is moved."""
@@ -169,7 +168,7 @@ class BucketImport:
             await self._client.users.set_import_note(MOVE_NOTE + self._folder, self._route.bucket.service.url[:100])
 
         self._source = evolve(self._source, has_versions=True)
-        may_expire = await self._client.folders.expiry(self._folder) == self._source_rules
+        may_expire = await self._client.folders.expiry(self._folder) == self._at_source(table.LIFECYCLE)
         versions, may_delete = await self._pass(), self._follows or self._options.delete
         move = BucketMove(
             self._source, self._route, versions, self._observer, may_expire, may_delete, self.totals.dropped, advance
@@ -205,15 +204,15 @@ class BucketImport:
         past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
         planner = Planner(
             self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
-            self.is_moved, self._options.move, (self._source_rules or ()) if self._options.move else (),
+            self.is_moved, self._options.move, (self._at_source(table.LIFECYCLE) or ()) if self._options.move else (),
         )  # fmt: skip
         return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 
     # ---- settings
 
-    @property
-    def _source_rules(self) -> tuple[ExpiryRule, ...] | None:
-        return next((value for setting, value in self._wanted if isinstance(setting, settings.LifecycleSetting)), None)
+    def _at_source(self, row: table.BucketSetting) -> Any:
+        """The value of a setting that the survey has read, or None."""
+        return next((value for setting, value in self._wanted if setting.row is row), None)
 
     def _left_out(self, what: str) -> None:
         self._observer.left_out(f"{self.name}: {what}")
@@ -242,20 +241,19 @@ class BucketImport:
                 raise
             except DFSError as error:
                 self._observer.failed(f"{self.name}, {setting.name}", error)
-        for other in (each for each in SETTINGS if each.title in settings.NEAREST):
-            async for title in settings_of(self._route.bucket, [other]):
-                self._left_out(f"{title}; {settings.NEAREST[other.title]}")
-                self.echoes += [other.title] if other.title == "replication" else []
+        for row in table.SETTINGS:
+            if row.imports is table.Fate.NAMED:
+                async for title in self._route.bucket.settings([row]):
+                    self._left_out(f"{title}; {row.instead}")
+                    self.echoes += [row.title] if row is table.REPLICATION else []
 
-    async def _check_own_settings(self, public: tuple[Rule, ...]) -> None:
+    async def _check_own_settings(self, public: Public) -> None:
         """A folder that was here before the first import must neither publish nor drop what arrives."""
-        wanted = {type(setting): value or () for setting, value in self._wanted}
-        allowed = wanted.get(settings.PolicySetting, ())
-        for rule in public if self.totals.missing else ():
-            if rule.rights & ~reduce(or_, (each.rights for each in allowed if rule.prefix.startswith(each.prefix)), 0):
-                message = "it is more public in dfs than at the source, so nothing is copied into it"
-                raise FileExists(message, "make it private with `dfs public`, and import again")
-        if self.totals.expired and await self._client.folders.expiry(self._folder) != self._source_rules:
+        at_source = Exposure.of(Public(table.policy_of(self._at_source(table.POLICY))), self._folder)
+        if self.totals.missing and at_source.is_exceeded_by(public, self._folder):
+            message = "it is more public in dfs than at the source, so nothing is copied into it"
+            raise FileExists(message, "make it private with `dfs public`, and import again")
+        if self.totals.expired and await self._client.folders.expiry(self._folder) != self._at_source(table.LIFECYCLE):
             message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
             raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")
 

@@ -1,4 +1,4 @@
-"""The settings of a bucket: how each is read at the source, and how it is read and made here.
+"""Reads the settings of a bucket at the source.  dfs.client.sync.bucket_settings reads and makes them here.
 
 A value is None where nothing is set.  Values of both sides are in the terms of dfs, so they can be compared.
 """
@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, Generic, TypeVar
 from xml.etree.ElementTree import Element
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from dfs.client import event_rules
 from dfs.client.admin.users import show_rule
@@ -21,16 +21,17 @@ from dfs.client.cors import ELEMENTS, OPEN_CORS, CorsRule
 from dfs.client.errors import BadRequest, FileNotFound
 from dfs.client.expiry import with_ids
 from dfs.client.health.words import count
-from dfs.client.iam.public import nearest_public
+from dfs.client.iam.public import BLOCKS, nearest_public
 from dfs.client.lifecycle import DAY_MS, rule_from_xml
-from dfs.client.s3_metadata import DROPS_SLASHES
-from dfs.client.sync.bucket import UNSUPPORTED, Bucket
+from dfs.client.sync import bucket_settings as table
+from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused
+from dfs.client.sync.bucket_settings import Granted
 from dfs.client.sync.importing.listing import MODES, BadAnswer, parse_xml
-from dfs.protocol.messages import EventRule, ExpiryRule, FolderSettings, Locking, Rule, Versioning
+from dfs.protocol.errors import Forbidden
+from dfs.protocol.messages import EventRule, ExpiryRule, Locking, Rule, Versioning
 from dfs.protocol.messages.events import MAX_EVENT_RULES
 from dfs.protocol.messages.folders import MAX_RULES
-from dfs.protocol.messages.permits import Statement
-from dfs.protocol.messages.public import PublicPolicy, merged
+from dfs.protocol.messages.public import PublicBlock
 from dfs.runtime.units import format_size
 
 T = TypeVar("T")
@@ -45,11 +46,14 @@ class Setting(ABC, Generic[T]):
     """
     A bucket setting that an import copies.
 
+    :cvar row: its row in the table.
+    :cvar name: in messages, and in the record of the import.
     :cvar is_late: it could get in the way of the first copy, so it is made after that.
     :cvar is_harmful: it would delete or publish files that the folder has of its own.
     :ivar left_out: is told of each part that dfs cannot express.
     """
 
+    row: ClassVar[table.BucketSetting]
     name: ClassVar[str]
     is_late: ClassVar[bool] = False
     is_harmful: ClassVar[bool] = False
@@ -62,12 +66,14 @@ class Setting(ABC, Generic[T]):
     async def there(self) -> T | None:
         """The setting's value at the source."""
 
-    @abstractmethod
     async def here(self) -> T | None:
-        """The setting's value in dfs.  The folder must exist."""
+        """The setting's value in dfs."""
+        value: T | None = self.row.get(await table.Stored.read(self.client, self.folder))
+        return value
 
-    @abstractmethod
-    async def set(self, value: T | None) -> None: ...
+    async def set(self, value: T | None) -> None:
+        assert self.row.set is not None
+        await self.row.set(self.client, self.folder, value)
 
     @abstractmethod
     def describe(self, value: T) -> str: ...
@@ -80,9 +86,6 @@ class Setting(ABC, Generic[T]):
     def folder(self) -> str:
         return f"{self.bucket.name}/"
 
-    async def _settings(self) -> FolderSettings:
-        return (await self.client.folders.info(self.folder)).settings
-
     async def _get(self, query: dict[str, str], path: str = "") -> bytes:
         """Fetch the setting's document from the source.  Empty if the bucket or the service has no such setting."""
         try:
@@ -93,8 +96,24 @@ class Setting(ABC, Generic[T]):
     async def _xml(self, resource: str) -> Element:
         return parse_xml(await self._get({resource: ""}) or b"<None/>")
 
+    async def _rare_xml(self, resource: str) -> Element:
+        """As :meth:`_xml`, for a setting that many services do not know, and refuse in words of their own."""
+        try:
+            return await self._xml(resource)
+        except Refused:
+            return Element("None")
+
+    async def _block(self) -> int:
+        """The source's public access block as a PublicBlock, or 0."""
+        found = await self._rare_xml("publicAccessBlock")
+        if found.tag != "PublicAccessBlockConfiguration":
+            return 0
+        flags = (flag for name, flag in BLOCKS.items() if found.findtext(name, "").lower() == "true")
+        return int(PublicBlock.IS_SET + sum(flags))
+
 
 class VersioningSetting(Setting[Versioning]):
+    row = table.VERSIONING
     name = "versioning"
 
     async def there(self) -> Versioning | None:
@@ -105,18 +124,12 @@ class VersioningSetting(Setting[Versioning]):
             self.left_out("MFA delete; object lock protects versions")
         return {"Enabled": Versioning.ENABLED, "Suspended": Versioning.SUSPENDED}.get(found.findtext("Status", ""))
 
-    async def here(self) -> Versioning | None:
-        return (await self._settings()).versioning or None
-
-    async def set(self, value: Versioning | None) -> None:
-        versions = self.client.versions
-        await (versions.enable if value is Versioning.ENABLED else versions.suspend)(self.folder)
-
     def describe(self, value: Versioning) -> str:
         return value.name.lower()
 
 
 class LockSetting(Setting[Locking]):
+    row = table.LOCKING
     name = "locking"
 
     async def there(self) -> Locking | None:
@@ -130,22 +143,16 @@ class LockSetting(Setting[Locking]):
             raise BadAnswer("the default retention of the source cannot be understood")
         return Locking(MODES[given["Mode"]], sum(int(number) * PERIODS[unit] for unit, number in numbers.items()))
 
-    async def here(self) -> Locking | None:
-        found = (await self._settings()).locking
-        return found and Locking(found.mode, found.default_ms)
-
-    async def set(self, value: Locking | None) -> None:
-        wanted, former = value or Locking(), (await self._settings()).locking or Locking()
-        longest_ms = max(former.longest_ms, wanted.default_ms)
-        await self.client.versions.set_locking(self.folder, evolve(wanted, longest_ms=longest_ms))
-
     def describe(self, value: Locking) -> str:
         days = count(value.default_ms // DAY_MS, "day")
         return f"{value.mode.name.lower()} mode for {days} by default" if value.mode else "enabled"
 
 
 class LifecycleSetting(Setting[tuple[ExpiryRule, ...]]):
-    name, is_late, is_harmful = "lifecycle", True, True
+    row = table.LIFECYCLE
+    name = "lifecycle"
+    is_late = True
+    is_harmful = True
 
     async def there(self) -> tuple[ExpiryRule, ...] | None:
         rules = []
@@ -158,48 +165,68 @@ class LifecycleSetting(Setting[tuple[ExpiryRule, ...]]):
             self.left_out(f"the lifecycle rule {each.name}: a bucket has at most {MAX_RULES}")
         return tuple(with_ids(rules[:MAX_RULES])) or None
 
-    async def here(self) -> tuple[ExpiryRule, ...] | None:
-        return await self.client.folders.expiry(self.folder) or None
-
-    async def set(self, value: tuple[ExpiryRule, ...] | None) -> None:
-        await self.client.folders.set_expiry(self.folder, value or ())
-
     def describe(self, value: tuple[ExpiryRule, ...]) -> str:
         return count(len(value), "rule")
 
 
-Granted = tuple[Rule | Statement, ...]
-
-
 class PolicySetting(Setting[Granted]):
-    """The bucket policy.  Its text is not kept, because MinIO sends it in another order each time."""
-
-    name, is_harmful = "policy", True
+    row = table.POLICY
+    name = "policy"
+    is_harmful = True
 
     async def there(self) -> Granted | None:
         if not (text := await self._get({"policy": ""})):
             return None
+        if await self._block() & PublicBlock.POLICIES:
+            self.left_out("its policy, which its public access block keeps out of force")
+            return None
+        if (await self._rare_xml("requestPayment")).findtext("Payer") == "Requester":
+            self.left_out("its policy, because the requester pays, which keeps strangers out; `dfs public` opens it")
+            return None
         policy, omissions = nearest_public(text, self.bucket.name)
         for sentence in omissions:
             self.left_out(f"of its policy, {sentence}")
-        return policy.statements or merged(policy.rules) or None
-
-    async def here(self) -> Granted | None:
-        policy = (await self._settings()).public.policy
-        return policy.statements or merged(policy.rules) or None
+        return table.granted_by(policy)
 
     async def set(self, value: Granted | None) -> None:
-        rules = tuple(each for each in value or () if isinstance(each, Rule))
-        statements = tuple(each for each in value or () if isinstance(each, Statement))
-        await self.client.users.set_public_policy(self.folder, PublicPolicy(rules, statements=statements))
+        """A public access block refuses even a narrower policy.  The wider one must not stay in its place."""
+        try:
+            await super().set(value)
+        except Forbidden:
+            await super().set(None)
+            raise
 
     def describe(self, value: Granted) -> str:
         rules = [show_rule(each) for each in value if isinstance(each, Rule)]
         return f"anyone has the rights {' '.join(rules)}" if rules else count(len(value), "statement")
 
 
+class BlockSetting(Setting[int]):
+    row = table.BLOCK
+    name = "block"
+
+    async def there(self) -> int | None:
+        return await self._block() or None
+
+    def describe(self, value: int) -> str:
+        return ", ".join(name for name, flag in BLOCKS.items() if value & flag) or "nothing is blocked"
+
+
+class OwnershipSetting(Setting[str]):
+    row = table.OWNERSHIP
+    name = "ownership"
+
+    async def there(self) -> str | None:
+        return (await self._rare_xml("ownershipControls")).findtext("Rule/ObjectOwnership") or None
+
+    def describe(self, value: str) -> str:
+        return value
+
+
 class QuotaSetting(Setting[int]):
-    name, is_late = "quota", True
+    row = table.QUOTA
+    name = "quota"
+    is_late = True
 
     async def there(self) -> int | None:
         if not self.bucket.service.is_minio:
@@ -215,17 +242,12 @@ class QuotaSetting(Setting[int]):
             return None
         return size or None
 
-    async def here(self) -> int | None:
-        return await anext((each.quota async for each in self.client.folders.usage(self.folder)), None)
-
-    async def set(self, value: int | None) -> None:
-        await self.client.folders.set_quota(self.folder, value)
-
     def describe(self, value: int) -> str:
         return format_size(value)
 
 
 class CorsSetting(Setting[tuple[CorsRule, ...]]):
+    row = table.CORS
     name = "CORS"
 
     async def there(self) -> tuple[CorsRule, ...] | None:
@@ -240,12 +262,6 @@ class CorsSetting(Setting[tuple[CorsRule, ...]]):
         self.left_out("CORS, because MinIO does not tell which origins it allows; name them with `dfs cors`")
         return None
 
-    async def here(self) -> tuple[CorsRule, ...] | None:
-        return await self.client.folders.cors(self.folder) or None
-
-    async def set(self, value: tuple[CorsRule, ...] | None) -> None:
-        await self.client.folders.set_cors(self.folder, value or ())
-
     def is_implied(self, value: tuple[CorsRule, ...] | None) -> bool:
         return value is OPEN_CORS
 
@@ -254,17 +270,12 @@ class CorsSetting(Setting[tuple[CorsRule, ...]]):
 
 
 class TagSetting(Setting[dict[str, str]]):
+    row = table.TAGS
     name = "tags"
 
     async def there(self) -> dict[str, str] | None:
         tags = (await self._xml("tagging")).iterfind("TagSet/Tag")
         return dict(sorted((tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in tags)) or None
-
-    async def here(self) -> dict[str, str] | None:
-        return await self.client.folders.tags(self.folder) or None
-
-    async def set(self, value: dict[str, str] | None) -> None:
-        await self.client.folders.set_tags(self.folder, value or {})
 
     def describe(self, value: dict[str, str]) -> str:
         return ", ".join(f"{key}={text}" for key, text in value.items())
@@ -273,6 +284,7 @@ class TagSetting(Setting[dict[str, str]]):
 class SlashSetting(Setting[bool]):
     """MinIO stores ``/a//b`` as ``a/b``, and nobody can see which applications rely on that."""
 
+    row = table.SLASHES
     name = "slashes"
 
     async def there(self) -> bool | None:
@@ -283,13 +295,6 @@ class SlashSetting(Setting[bool]):
             return None
         return True
 
-    async def here(self) -> bool | None:
-        properties = (await self._settings()).properties
-        return bool(properties and properties.get(DROPS_SLASHES)) or None
-
-    async def set(self, value: bool | None) -> None:
-        await self.client.folders.drop_slashes(self.folder, bool(value))
-
     def describe(self, value: bool) -> str:
         return "the key /a means a, as at MinIO"
 
@@ -297,7 +302,9 @@ class SlashSetting(Setting[bool]):
 class NotificationSetting(Setting[tuple[EventRule, ...]]):
     """The rules whose webhooks dfs has under the same names.  The source does not give out their tokens."""
 
-    name, is_late = "notifications", True
+    row = table.NOTIFICATIONS
+    name = "notifications"
+    is_late = True
 
     async def there(self) -> tuple[EventRule, ...] | None:
         rules = []
@@ -318,25 +325,12 @@ class NotificationSetting(Setting[tuple[EventRule, ...]]):
         """Whether any rule at the source does, also one that is left out."""
         return any("ObjectRemoved" in (each.text or "") for each in (await self._xml("notification")).iter("Event"))
 
-    async def here(self) -> tuple[EventRule, ...] | None:
-        return await self.client.notify.rules(self.folder) or None
-
-    async def set(self, value: tuple[EventRule, ...] | None) -> None:
-        await self.client.notify.set_rules(self.folder, value or ())
-
     def describe(self, value: tuple[EventRule, ...]) -> str:
         return f"{count(len(value), 'rule')} for {', '.join(sorted({rule.target for rule in value}))}"
 
 
 OPTIONAL: tuple[type[Setting[Any]], ...] = (
-    PolicySetting, CorsSetting, SlashSetting, TagSetting, LifecycleSetting, QuotaSetting, NotificationSetting,
+    PolicySetting, BlockSetting, OwnershipSetting, CorsSetting, SlashSetting, TagSetting, LifecycleSetting,
+    QuotaSetting, NotificationSetting,
 )  # fmt: skip
-
-NEAREST = {
-    "ACL": "`dfs public` and `dfs user` give rights",
-    "encryption": "a disk key encrypts all buckets (`dfs serve --disk-key-file`)",
-    "replication": "`dfs mirror` keeps a copy in another place",
-    "website": "start `dfs serve` with --website-domain, and set it again with `aws s3 website`",
-    "access logging": "DFS_AUDIT=all logs each request",
-}
-"""What dfs has in place of the settings that are never imported."""
+"""With versioning and locking, the readers of the rows that an import carries.  They are made in this order."""

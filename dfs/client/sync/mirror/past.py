@@ -69,16 +69,14 @@ async def keep(place: Place, is_finished: bool) -> Past:
     return Past(bool(history.schedules or history.window_ms), min(periods, default=None))
 
 
-async def end(place: FolderPlace) -> bool:
+async def end(place: FolderPlace) -> None:
     """
     Detach the target's snapshot schedules from the mirror's rounds.  No round follows a promotion, so the schedules go
-    by the clock from now on.  Returns whether any waited.
+    by the clock from now on.
     """
     schedules = (await _history(place)).schedules
-    if place.prefix != top_folder(place.prefix) or schedules == _by_clock(schedules):
-        return False
-    await place.client.history.configure(place.prefix, schedules=_by_clock(schedules))
-    return True
+    if place.prefix == top_folder(place.prefix) and schedules != _by_clock(schedules):
+        await place.client.history.configure(place.prefix, schedules=_by_clock(schedules))
 
 
 def _by_clock(schedules: tuple[Schedule, ...]) -> tuple[Schedule, ...]:

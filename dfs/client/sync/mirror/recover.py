@@ -19,7 +19,7 @@ from dfs.client.sync.mirror import census, past
 from dfs.client.sync.mirror.options import Setup, prefix_of
 from dfs.client.sync.mirror.places import FolderPlace, Place, comparison, open_place
 from dfs.client.sync.mirror.run import WATCH_EVERY
-from dfs.client.sync.mirror.settings import apply_settings
+from dfs.client.sync.mirror.settings import apply_settings, check_exposure
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
 from dfs.protocol.messages import Moment
@@ -98,8 +98,12 @@ async def _put_to_use(client: BaseClient, prefix: str, state: State, warn: Calla
         await client.folders.make(prefix)  # a bucket stays while it is empty
     if prefix != top_folder(prefix):
         warn(f"{prefix} is not a top folder, so it does not get the settings of {state.folder}")
-    elif others := await apply_settings(client, prefix, state.settings):
-        warn(f"{state.folder} had settings that you must set yourself: {', '.join(others)}")
+        return
+    rest = await apply_settings(client, prefix, state.settings)
+    if rest.left:
+        warn(f"{state.folder} had settings that you must set yourself: {', '.join(rest.left)}")
+    if rest.own:
+        warn(f"{prefix} keeps its own {', '.join(rest.own)}, and does not get those of {state.folder}")
 
 
 def _last_round(place: FolderPlace, state: State) -> Moment:
@@ -188,9 +192,8 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
             missing = inventory.missing()
         if (promoted := evolve(state, own_stamp=0, missing=missing)) != state:  # the folder may be at its quota by now
             await place.save(promoted)  # from now on, changes are those of users
+        await past.end(place)
         await _put_to_use(client, prefix, state, setup.observer.warn)
-        if await past.end(place) and state.settings.get("schedules"):  # the source's could thin the copy's past out
-            setup.observer.warn(f"{prefix} keeps its own snapshot schedules, and does not get those of {state.folder}")
     return _recovered(place, state, missing, undone)
 
 
@@ -224,6 +227,7 @@ async def restore(setup: Setup, copy: str, folder: str, force: bool = False, at:
         state, site = await _state_of(place, then), await present.site()
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
+        await check_exposure(client, prefix, state.settings)
         route, inventory = place.route_to(client, prefix), Inventory(state)
         stored = partial(stored_listing, client, prefix)
         steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()

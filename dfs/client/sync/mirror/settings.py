@@ -1,16 +1,29 @@
-"""The settings of a top folder as the state of a mirror keeps them, and how another folder gets them."""
+"""The settings of a top folder as the state of a mirror keeps them, and how another folder gets them.
+
+The table in dfs.client.sync.bucket_settings says which are carried, and which are only named.
+"""
 
 from __future__ import annotations
 
 from typing import Any
 
-from attrs import asdict
+from attrs import Factory, asdict, define
 
 from dfs.client.base import BaseClient
+from dfs.client.errors import FileExists
+from dfs.client.sync.bucket_settings import SETTINGS, CannotSet, Fate, Stored
+from dfs.client.sync.exposure import Exposure
 from dfs.protocol import messages as m
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import Properties
 
-EXPIRY = ("expiry", "filtered_expiry")
+
+@define
+class NotApplied:
+    """The titles of the settings that are ``left`` to an admin, and of those for which the folder has its ``own``."""
+
+    left: list[str] = Factory(list)
+    own: list[str] = Factory(list)
 
 
 def _as_json(rule: dict[str, Any]) -> dict[str, Any]:
@@ -23,43 +36,76 @@ def _rule(saved: dict[str, Any], folder: str) -> m.ExpiryRule:
     return m.ExpiryRule(**saved | {"prefix": folder + saved["prefix"].partition("/")[2], "filter": only})
 
 
+def _named(stored: Stored) -> list[str]:
+    return [row.title for row in SETTINGS if row.mirror is Fate.NAMED and row.get(stored) is not None]
+
+
 async def settings_of(client: BaseClient, folder: str) -> dict[str, Any]:
-    """A folder's settings as a JSON document.  This needs only the rights to read and list."""
-    found = (await client.folders.info(folder)).settings
-    quotas = [each.quota async for each in client.folders.usage(folder) if each.folder == folder]
-    others = {"object lock": found.locking, "public access": found.public != m.Public(), "redundancy": found.policy}
-    rules = [asdict(rule) for rule in await client.folders.expiry(folder)]
+    """A folder's settings as a JSON document.  Older releases read it too, so no key may change its meaning."""
+    stored = await Stored.read(client, folder)
+    found = stored.settings
+    rules = [asdict(rule) for rule in stored.expiry]
     return {
-        "quota": next(iter(quotas), None),
+        "quota": stored.quota,
         "expiry": [{key: rule[key] for key in rule if key != "filter"} for rule in rules if not rule["filter"]],
         "filtered_expiry": [_as_json(rule) for rule in rules if rule["filter"]],  # older versions do not read this
         "versioning": found.versioning is m.Versioning.ENABLED,
+        "versioning_suspended": found.versioning is m.Versioning.SUSPENDED,
         "window_ms": found.history.window_ms,
         "schedules": [{"every_ms": each.every_ms, "count": each.count} for each in found.history.schedules],
-        "properties": {each.key: each.value for each in (found.properties or Properties()).own},
-        "others": [title for title, is_set in others.items() if is_set],
+        "feed": found.history.feed,
+        "properties": {each.key: each.value for each in stored.properties.own},
+        "public_block": int(found.public.block),
+        "exposure": asdict(Exposure.of(found.public, folder)),
+        "others": _named(stored),
     }
 
 
-async def apply_settings(client: BaseClient, folder: str, saved: dict[str, Any]) -> list[str]:
-    """Give a top folder those of the saved settings that it does not have yet.
+def _carried(saved: dict[str, Any], folder: str) -> Stored:
+    """The values in such a document, as they are for this folder."""
+    versioning = m.Versioning.OFF
+    if saved.get("versioning"):
+        versioning = m.Versioning.ENABLED
+    elif saved.get("versioning_suspended"):
+        versioning = m.Versioning.SUSPENDED
 
-    Returns the titles of those that are left to an admin.  A lock cannot be taken back, public access must be meant,
-    and the redundancy depends on the disks."""
-    own = await settings_of(client, folder)
-    wanted = {key: value for key, value in saved.items() if value and not own.get(key)}
-    if own["quota"] is None and saved.get("quota") is not None:
-        await client.folders.set_quota(folder, saved["quota"])
-    rules = [_rule(rule, folder) for key in EXPIRY for rule in wanted.get(key, ())]
-    if rules and not any(own[key] for key in EXPIRY):
-        await client.folders.set_expiry(folder, rules)
-    if "versioning" in wanted:
-        await client.versions.enable(folder)
-    if "window_ms" in wanted:
-        await client.history.configure(folder, keep=wanted["window_ms"] / 1000)
-    if "schedules" in wanted:
-        await client.history.configure(folder, schedules=[m.Schedule(**each) for each in wanted["schedules"]])
-    if "properties" in wanted:
-        former = (await client.folders.info(folder)).settings.properties or Properties()
-        await client.folders.set_properties(folder, former.changed(wanted["properties"]), former)
-    return [title for title in saved.get("others", ()) if title not in own["others"]]
+    schedules = tuple(m.Schedule(**each) for each in saved.get("schedules", ()))
+    settings = m.FolderSettings(
+        properties=Properties().changed(saved.get("properties", {})),
+        public=m.Public(block=saved.get("public_block", 0)),
+        history=m.HistorySettings(saved.get("window_ms", 0), schedules, saved.get("feed", False)),
+        versioning=versioning,
+    )
+    rules = (*saved.get("expiry", ()), *saved.get("filtered_expiry", ()))
+    return Stored(settings, saved.get("quota"), tuple(_rule(each, folder) for each in rules))
+
+
+async def check_exposure(client: BaseClient, prefix: str, saved: dict[str, Any]) -> None:
+    """Raises FileExists if strangers might do more with files below ``prefix`` than in the folder that was saved."""
+    folder = top_folder(prefix)
+    public = (await client.folders.info(folder)).settings.public
+    if Exposure(**saved.get("exposure", {})).is_exceeded_by(public, prefix):
+        message = f"{prefix} may be more public than the mirrored folder was, so nothing is restored into it"
+        raise FileExists(message, f"name another folder, or make it private with `dfs public {folder} --off`")
+
+
+async def apply_settings(client: BaseClient, folder: str, saved: dict[str, Any]) -> NotApplied:
+    """Give a top folder those of the saved settings that it does not have yet."""
+    own = await Stored.read(client, folder)
+    carried = _carried(saved, folder)
+    own_named = _named(own)
+    rest = NotApplied(left=[title for title in saved.get("others", ()) if title not in own_named])
+
+    for row in SETTINGS:
+        wanted = row.get(carried)
+        if row.mirror is not Fate.CARRIED or wanted is None or wanted == row.get(own):
+            continue
+        if row.get(own) is not None:
+            rest.own.append(row.title)
+            continue
+        assert row.set is not None
+        try:
+            await row.set(client, folder, wanted)
+        except CannotSet:
+            rest.left.append(row.title)
+    return rest

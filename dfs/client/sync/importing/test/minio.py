@@ -17,7 +17,7 @@ class FakeMinio(Service):
     """
     :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
     :ivar notifications: the ARN and the event of each rule.
-    :ivar lifecycle: the XML of its rules.
+    :ivar documents: by sub-resource, those of further settings.
     :ivar stored_as: what the listing says about the place and the shards of each version.
     :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
     :ivar on_erase: is called with each version before it is erased.
@@ -28,7 +28,7 @@ class FakeMinio(Service):
         self.bucket = bucket
         self.deployment = deployment
         self.made_ms = made_ms
-        self.lifecycle = ""
+        self.documents = {}
         self.stored_as = "<StorageClass>STANDARD</StorageClass><Internal><K>2</K><M>2</M></Internal>"
         self.is_compressed = False
         self.on_erase = lambda version: None
@@ -76,8 +76,8 @@ class FakeMinio(Service):
             drives = [{}] * 2 * max(1, self.parity)
             info = {"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}
             return json.dumps(info | {"deploymentID": self.deployment}).encode()
-        if "lifecycle" in query:
-            return f"<L>{self.lifecycle}</L>".encode()
+        for resource in query.keys() & self.documents.keys():
+            return self.documents[resource].encode()
         if "versioning" in query:
             return f"<V><Status>{self.versioning}</Status></V>".encode()
         if "notification" in query:

@@ -38,7 +38,7 @@ class HistoryTests(MoveCase):
 
     def fill_source(self):
         self.minio.versioning = self.draw.choice(["", "", "Enabled"])
-        self.minio.lifecycle = self.draw.choice(["", "", OLDER_EXPIRE])
+        self.minio.documents["lifecycle"] = f"<L>{self.draw.choice(['', '', OLDER_EXPIRE])}</L>"
         self.write()
 
     def write(self):

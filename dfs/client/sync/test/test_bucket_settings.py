@@ -1,0 +1,142 @@
+"""The table of settings is complete, and its columns are true.
+
+dfs.test.functional.test_minio_settings tries each row with real sources.
+"""
+
+from attrs import fields, has
+
+from dfs.client import s3_metadata as metadata
+from dfs.client.cors import OPEN_CORS
+from dfs.client.errors import FileExists
+from dfs.client.sync import bucket_settings as table
+from dfs.client.sync.bucket_settings import SETTINGS, Fate, Stored
+from dfs.client.sync.importing import settings as readers
+from dfs.client.sync.mirror.settings import apply_settings
+from dfs.client.sync.mirror.test.test_rounds import MirrorCase
+from dfs.gateway.s3.api import OPERATIONS
+from dfs.metaserver.tables.records import RemovalRecord
+from dfs.protocol import messages as m
+from dfs.protocol.messages.public import PublicBlock
+from dfs.protocol.values import TAG, Properties
+
+NO_SETTINGS = {"", "list-type", "versions", "uploads", "delete", "events"}
+"""The sub-resources of a bucket that list or change its objects."""
+
+SAMPLES = {
+    table.VERSIONING: m.Versioning.ENABLED,
+    table.LOCKING: m.Locking(),
+    table.POLICY: (m.Rule("a/www/", m.Right.READ),),
+    table.BLOCK: PublicBlock.IS_SET | PublicBlock.ACLS,
+    table.OWNERSHIP: "ObjectWriter",
+    table.LIFECYCLE: (m.ExpiryRule("a/tmp/", 10**9),),
+    table.CORS: OPEN_CORS,
+    table.SLASHES: True,
+    table.TAGS: {"site": "home"},
+    table.QUOTA: 10**9,
+    table.NOTIFICATIONS: (m.EventRule("app", ("s3:ObjectCreated:*",)),),
+    table.WEBSITE: {metadata.WEBSITE_INDEX: "index.html"},
+    table.REGION: {metadata.LOCATION: "eu-west-1"},
+    table.OTHER_PROPERTIES: {"colour": "red"},
+    table.WINDOW: 3_600_000,
+    table.SCHEDULES: (m.Schedule(86_400_000, 3),),
+    table.FEED: True,
+}
+STORED = [row for row in SETTINGS if row.stored]
+
+
+def paths(value, before=""):
+    """The dotted paths of its fields.  A row may name a whole field, or each of the fields within it."""
+    named = {path for row in SETTINGS for path in row.stored}
+    for field in fields(type(value)):
+        path = before + field.name
+        inner = getattr(value, field.name)
+        yield from paths(inner, f"{path}.") if has(type(inner)) and path not in named else [path]
+
+
+class TableTests(MirrorCase):
+    def test_complete(self):
+        """Each stored field and each sub-resource of S3 has a row, and each row has what its columns need."""
+        self.assertEqual({path for row in SETTINGS for path in row.stored}, set(paths(Stored())))
+        kept_for_undo = {each.name for each in fields(RemovalRecord)} - {"folder"}
+        self.assertLessEqual(kept_for_undo, {each.name for each in fields(Stored)})
+        of_buckets = {route.partition("?")[2] for route in OPERATIONS if "/bucket/key" not in route}
+        self.assertEqual({name for row in SETTINGS for name in row.subresources}, of_buckets - NO_SETTINGS)
+
+        imported = {each.row for each in (readers.VersioningSetting, readers.LockSetting, *readers.OPTIONAL)}
+        self.assertEqual(imported, {row for row in SETTINGS if row.imports is Fate.CARRIED})
+        for row in SETTINGS:
+            self.assertEqual(row.imports is Fate.NAMED, bool(row.probe and row.instead), row.title)
+            self.assertEqual(row.mirror is Fate.ABSENT, not row.stored, row.title)
+
+    def stored(self, folder):
+        return self.do(Stored.read(self.fs, folder))
+
+    def present(self, folder):
+        stored = self.stored(folder)
+        return {row.title for row in STORED if row.get(stored) is not None}
+
+    def set_all(self):
+        """The default encryption is stored as on a cluster with encrypted disks."""
+        self.do(self.fs.notify.add("http://hook.invalid/", name="app"))
+        self.do(self.fs.folders.set_redundancy("a", "1"))
+        self.do(self.fs.users.set_public_policy("a/", None, m.Right.LIST))
+        encrypted = Properties().changed({metadata.DEFAULT_ENCRYPTION: "AES256"})
+        self.do(self.fs.folders.set_properties("a", encrypted, Properties()))
+        for row, value in SAMPLES.items():
+            self.do(row.set(self.fs, "a/", value))
+            self.assertEqual(row.get(self.stored("a/")), value, row.title)
+        self.assertEqual(self.present("a/"), {row.title for row in STORED})
+
+    def test_rename_and_undo(self):
+        """A renamed folder has the settings that the table says, and so has the old one after an undo."""
+        self.do(self.fs.mirrors.remove("m"))
+        self.do(self.fs.users.remove("reader"))  # a right in the folder would keep its quota
+        self.do(self.fs.folders.make("a"))
+        self.delete("kept", "old", "gone")  # their versions would keep the settings that govern them
+        self.set_all()
+        self.world.run(10)
+        self.do(self.fs.folders.rename("a", "moved"))
+        self.assertEqual(self.present("moved/"), {row.title for row in STORED if row.rename is Fate.CARRIED})
+        self.assertEqual(self.present("a/"), {row.title for row in (table.WINDOW, table.SCHEDULES, table.FEED)})
+        self.do(self.fs.history.undo("a/", "5s"))
+        self.assertEqual(self.present("a/"), {row.title for row in STORED if row.undo is Fate.CARRIED})
+
+    def test_restore(self):
+        """Each setting is given back with its value, or is named."""
+        self.set_all()
+        self.round()
+        self.mirror("restore dfs:b dfs:c --from admin")
+        named = [row.title for row in STORED if row.mirror is Fate.NAMED] + [table.ENCRYPTION.title]
+        self.assertIn(f"you must set yourself: {', '.join(named)}", self.out.getvalue() + self.errors.getvalue())
+        self.assertEqual(self.present("c/"), {row.title for row in STORED} - set(named))
+        restored = self.stored("c/")
+        for row, value in (SAMPLES | {table.LIFECYCLE: (m.ExpiryRule("c/tmp/", 10**9),)}).items():
+            self.assertEqual(row.get(restored), value if row.mirror is Fate.CARRIED else None, row.title)
+
+    def test_own_settings(self):
+        """A folder keeps those that it has, which are named, and gets the others.  The state is one of 0.5.0."""
+        self.do(self.fs.folders.set_tags("a", {"site": "new"}))
+        saved = {"quota": 0, "properties": {"dfs.s3.drops-slashes": "1", f"{TAG}site": "old"}}
+        rest = self.do(apply_settings(self.fs, "a/", saved | {"others": ["public access"]}))
+        self.assertEqual((rest.left, rest.own), (["public access"], [table.TAGS.title]))
+        stored = self.stored("a/")
+        self.assertEqual((table.TAGS.get(stored), table.SLASHES.get(stored), stored.quota), ({"site": "new"}, True, 0))
+
+    def test_suspended_versioning(self):
+        """It comes back as that."""
+        self.do(self.fs.versions.suspend("a"))
+        self.round()
+        self.mirror("restore dfs:b dfs:c --from admin")
+        self.assertIs(self.stored("c/").settings.versioning, m.Versioning.SUSPENDED)
+
+    def test_restore_into_a_public_folder(self):
+        """It is refused, unless the mirrored folder was as public."""
+        self.do(self.fs.folders.make("c"))
+        self.do(self.fs.users.set_public("c/", m.Right.READ))
+        self.round()
+        self.assertRaises(FileExists, self.mirror, "restore dfs:b dfs:c --from admin")
+        self.assertEqual(self.tree("c/"), {})
+        self.do(self.fs.users.set_public("a/", m.Right.READ))
+        self.round()
+        self.mirror("restore dfs:b dfs:c --from admin")
+        self.assertEqual(self.tree("c/"), self.tree("a/"))
