@@ -16,7 +16,7 @@ import re
 import signal
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import chdir, suppress
 from pathlib import Path
 from typing import NoReturn
 
@@ -28,7 +28,8 @@ USUAL_VOLUMES = re.compile(r"/data\d*")
 MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/certs/public.crt"
 MOVE = """\
 {first} holds MinIO's data, which dfs cannot read. Nothing was changed. To move the files:
-  1. Give this service MinIO's image again.
+  1. Give this service the image that it had. If that can no longer be pulled, `docker image ls` may still list it;
+     otherwise see "If MinIO's image is gone" in doc/containers.md.
   2. Add a service `dfs` with this image, the same root user and password, other ports, and a new volume at /data.
   3. docker compose exec -e AWS_ACCESS_KEY_ID=ROOT-USER -e AWS_SECRET_ACCESS_KEY=ROOT-PASSWORD dfs \\
          dfs import http://MINIO-SERVICE:9000
@@ -118,6 +119,11 @@ def ask_for_buckets(folders: Sequence[str]) -> None:
         os.environ[BUCKETS] = f"{os.environ.get(BUCKETS, '')},{names}"
 
 
+def minio_folder() -> str:
+    """The folder in which MinIO would run."""
+    return "/" if os.getcwd() == HOME else os.getcwd()
+
+
 def refuse_minio_data(folders: Sequence[str]) -> None:
     from dfs.runtime.local_cluster import BESIDE_MINIO
     from dfs.serve.system import MINIO_FOLDER
@@ -126,15 +132,38 @@ def refuse_minio_data(folders: Sequence[str]) -> None:
         refuse(MOVE.format(first=folders[0], hidden=" ".join(f"{folder}/{BESIDE_MINIO}" for folder in folders)))
 
 
+def adopt_variables() -> None:
+    """Replace MinIO's variables by what they come to, with those of their file.  The user that serves may be unable to
+    read that, and would let it win over what is added here."""
+    from dfs.cli.errors import UsageError
+    from dfs.cli.minio_environment import read_variables
+
+    try:
+        with chdir(minio_folder()):
+            variables = read_variables(os.environ)
+    except UsageError as error:
+        refuse(f"{error}; {error.hint}")
+
+    for name in [name for name in os.environ if name.startswith("MINIO_")]:
+        del os.environ[name]
+    for name, value in variables.items():
+        if name.startswith("MINIO_"):
+            os.environ[name] = value
+        else:
+            print(f"dfs: {name} in MinIO's file of variables is not used", file=sys.stderr)
+
+
 def from_minio(words: list[str]) -> list[str]:
     """:param words: what follows `minio server`."""
     from dfs.cli.errors import UsageError
     from dfs.cli.minio_command import CERTIFICATES, translate
+    from dfs.cli.minio_environment import VOLUMES
 
     for path in filter(os.path.exists, MINIO_CERTIFICATES):
         refuse(f"MinIO would serve HTTPS with {path}; {CERTIFICATES}")
+    adopt_variables()
     try:
-        found = translate(words, os.environ.pop("MINIO_VOLUMES", ""), "/" if os.getcwd() == HOME else os.getcwd())
+        found = translate(words, os.environ.pop(VOLUMES, ""), minio_folder())
     except UsageError as error:
         refuse(f"{error}; {error.hint}")
     for flag in found.dropped:
@@ -182,6 +211,8 @@ def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
         with suppress(UsageError):  # the real command prints it
             options = parse(words)
             return words, [Path(options.dir or "dfs-cluster").absolute()], str(options.gateway or "9000")
+    if words[0] == "serve":
+        adopt_variables()
     for is_named in (True, False) if words[0] == "serve" else ():
         with suppress(UsageError):
             options = parse(tried := words if is_named else ["serve", *unnamed_disks(), *words[1:]])

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
+from types import MappingProxyType
 
 from attrs import field, frozen
 
@@ -117,23 +118,25 @@ async def _set_keys(client: Client, access_key: str, secret: str, padded: str, d
     await client.users.new_key(ADMIN.name, s3_keys=(access_key, secret))
 
 
-def from_environment(environment: Mapping[str, str], reads_minio: bool = False) -> FirstKey:
-    """Call it before anything is started.  Blocks; raises UsageError."""
-    environment = {name: value for name, value in environment.items() if reads_minio or name.startswith("DFS_")}
-    keys, padded, names = _keys(environment)
+def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str] = MappingProxyType({})) -> FirstKey:
+    """Call it before anything is started.  Blocks; raises UsageError.
+
+    :param of_minio: MinIO's variables, from :func:`dfs.cli.minio_environment.read_variables`.
+    """
+    keys, padded, names = _keys(environment, of_minio)
     buckets = {}
     for word in environment.get("DFS_BUCKETS", "").replace(",", " ").split():
         if not is_bucket_name(name := word.removesuffix(":public")):
             raise UsageError(f"DFS_BUCKETS: {word!r} is not NAME or NAME:public", BUCKET_NAMES)
         buckets[name] = name != word
-    new_buckets = {} if buckets else minio.default_buckets(environment.get(minio.BUCKETS, ""))
+    new_buckets = {} if buckets else minio.default_buckets(of_minio.get(minio.BUCKETS, ""))
     names += ["DFS_BUCKETS"] if buckets else [minio.BUCKETS] if new_buckets else []
-    cors = OPEN_CORS if environment.get(minio.ORIGINS, "") in ("", "*") else ()
-    webhooks, variables = minio.webhooks(environment)
+    cors = OPEN_CORS if of_minio.get(minio.ORIGINS, "") in ("", "*") else ()
+    webhooks, variables = minio.webhooks(of_minio)
     return FirstKey(keys, buckets, new_buckets, cors, (*names, *variables), tuple(webhooks), padded)
 
 
-def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, str, list[str]]:
+def _keys(environment: Mapping[str, str], of_minio: Mapping[str, str]) -> tuple[tuple[str, str] | None, str, list[str]]:
     """Both are ours, or both MinIO's.  With FirstKey's ``padded``, and the names of their variables."""
     names = ["DFS_ACCESS_KEY", "DFS_SECRET_KEY"]
     access_key, secret = (environment.get(name, "") for name in names)
@@ -144,8 +147,8 @@ def _keys(environment: Mapping[str, str]) -> tuple[tuple[str, str] | None, str, 
             secret = text_of(Path(path).read_bytes())
         for user, password in (minio.USER, minio.PASSWORD), (minio.OLDER_USER, minio.OLDER_PASSWORD):
             if not (access_key or secret or path):
-                access_key, names[0] = minio.read_key(environment, user)
-                secret, names[1] = minio.read_key(environment, password)
+                access_key, names[0] = minio.read_key(of_minio, user)
+                secret, names[1] = minio.read_key(of_minio, password)
         padded = pasted(secret, keeps_spaces=True)
         access_key, secret = pasted(access_key), pasted(secret)  # MinIO drops the spaces too
         if bool(access_key) != bool(secret):

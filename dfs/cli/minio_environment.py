@@ -1,4 +1,7 @@
-"""The variables of a MinIO container, so that a compose file needs only another image."""
+"""The variables of a MinIO container, so that a compose file needs only another image.
+
+:func:`read_variables` is the only function that takes them from the environment.  All others are given its result.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from dfs.client.admin.notify import check_target
 from dfs.client.errors import BadRequest
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.protocol.messages import NotifyTarget, Right
-from dfs.runtime.settings import text_of
+from dfs.runtime.settings import pasted, text_of
 
 USER, PASSWORD, BUCKETS = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS"
 OLDER_USER, OLDER_PASSWORD = "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"
@@ -27,9 +30,13 @@ FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url", "MINIO_PR
 that has these ports may still run."""
 ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"
 WEBHOOK = "MINIO_NOTIFY_WEBHOOK_"
+VOLUMES = "MINIO_VOLUMES"
+ENV_FILE = "MINIO_CONFIG_ENV_FILE"
 ON = ("on", "true", "1", "t", "enabled")
+OFF = ("off", "false", "0", "f", "disabled", "")
 SECRETS = "/run/secrets"
-MAX_FILE = 4096
+MAX_FILE = 4096  # bytes of a file with a key
+MAX_ENV_FILE = 64 << 10
 POLICIES: dict[str, int] = {
     "none": 0,
     "private": 0,
@@ -40,12 +47,54 @@ POLICIES: dict[str, int] = {
 """What anyone may do after `mc anonymous set`."""
 
 
-def read_key(environment: Mapping[str, str], name: str) -> tuple[str, str]:
+def read_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """MinIO's variables, without the spaces around their values.  Blocks; raises UsageError.
+
+    As at MinIO, those in the file ENV_FILE win over the environment, and that file need not exist.  ENV_FILE is in the
+    result only if it does not.  The passwords keep their spaces, because earlier releases have stored them so."""
+    variables = {name: value for name, value in environment.items() if name.startswith("MINIO_")}
+    path = variables.get(ENV_FILE, "").strip()
+    if path and (in_file := _read_env_file(path)) is not None:
+        for name in in_file:
+            variables.pop(f"{name}_FILE", None)  # or that would win
+        variables |= in_file
+        del variables[ENV_FILE]
+    return {name: value if name in (PASSWORD, OLDER_PASSWORD) else pasted(value) for name, value in variables.items()}
+
+
+def _read_env_file(path: str) -> dict[str, str] | None:
+    """The lines ``[export] NAME=VALUE`` of a file, or None if there is no such file."""
+    try:
+        with open(path, "rb") as file:
+            content = file.read(MAX_ENV_FILE + 1)
+        if len(content) > MAX_ENV_FILE:
+            raise UsageError(f"{ENV_FILE} names a file of more than {MAX_ENV_FILE >> 10} KiB", "check its path")
+        text = text_of(content)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise UsageError(f"cannot read {ENV_FILE}: {error.strerror}", "name a file that this user may read") from None
+    except UnicodeError:
+        raise UsageError(f"{ENV_FILE} does not name a text", "save the file as UTF-8") from None
+
+    variables = {}
+    for number, line in enumerate(map(str.strip, text.split("\n")), 1):
+        if not line or line.startswith("#"):
+            continue
+        if not (found := re.fullmatch(r"(?:export\s+)?([\w.-]+)=([^\0]*)", line)):  # the line may hold a secret
+            raise UsageError(f"line {number} of {ENV_FILE} cannot be understood", "write it as NAME=VALUE")
+        name, value = found.groups()
+        is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
+        variables[name] = value[1:-1] if is_quoted else value
+    return variables
+
+
+def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
     """The value of USER or PASSWORD, and the variable that gave it.  Blocks; raises UsageError.
 
     A file wins, and may be named as a Docker secret.  MinIO's image names files that need not exist."""
-    plain, variable = environment.get(name, ""), f"{name}_FILE"
-    if not (given := environment.get(variable)):
+    plain, variable = variables.get(name, ""), f"{name}_FILE"
+    if not (given := variables.get(variable)):
         return plain, name
     try:
         with (secret if (secret := Path(SECRETS, given)).exists() else Path(given)).open("rb") as file:
@@ -74,27 +123,29 @@ def default_buckets(text: str) -> dict[str, int]:
     return buckets
 
 
-def webhooks(environment: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str]]:
+def webhooks(variables: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str]]:
     """The targets of bucket notifications that are enabled, and the variables that give them.  Raises UsageError."""
     targets, used = [], []
-    for variable in sorted(environment):
+    for variable in sorted(variables):
         found = re.fullmatch(f"{WEBHOOK}ENABLE(_.+)?", variable)
-        if found and environment[variable].lower() in ON:
+        if found and variables[variable].lower() not in (*ON, *OFF):
+            raise UsageError(f"{printable(variable)} is neither on nor off", "set it to one of the two")
+        if found and variables[variable].lower() in ON:
             ending = found[1] or ""
             address, token = f"{WEBHOOK}ENDPOINT{ending}", f"{WEBHOOK}AUTH_TOKEN{ending}"
-            secret = environment.get(token, "").strip().encode(errors="surrogatepass")
-            targets.append(NotifyTarget(environment.get(address, "").strip(), name=ending[1:] or "_", token=secret))
+            secret = variables.get(token, "").encode(errors="surrogatepass")
+            targets.append(NotifyTarget(variables.get(address, ""), name=ending[1:] or "_", token=secret))
             try:
                 check_target(targets[-1])
             except BadRequest:  # its sentence would show the URL, which may hold a password
                 hint = "give an http:// or https:// URL, a token in ASCII, and a name of letters, digits, _ and -"
                 raise UsageError(f"{variable} is on, but {address} or {token} cannot be used", hint) from None
-            used += [name for name in (variable, address, token) if name in environment]
+            used += [name for name in (variable, address, token) if name in variables]
     return targets, used
 
 
-def notes(environment: Mapping[str, str], used: Collection[str]) -> list[str]:
+def notes(variables: Mapping[str, str], used: Collection[str]) -> list[str]:
     """Sentences that name MinIO's variables.  They have no value, since many are secrets."""
-    names = sorted(name for name, value in environment.items() if name.startswith("MINIO_") and value)
+    names = sorted(name for name, value in variables.items() if value)
     groups = {"used": [n for n in names if n in used], "not used": [n for n in names if n not in used]}
     return [f"variables of MinIO that are {how}: {printable(', '.join(own))}" for how, own in groups.items() if own]

@@ -21,7 +21,7 @@ from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
-from dfs.runtime.address import parse_domains, parse_networks
+from dfs.runtime.address import HOST, is_http_url, parse_domains, parse_networks
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
@@ -35,7 +35,6 @@ from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
 
 DEFAULT_LISTEN = "tcp:9000:interface=127.0.0.1"
-HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"
 
 
 class Options(DaemonOptions):
@@ -94,7 +93,7 @@ class Options(DaemonOptions):
             raise SettingError("--minio-metrics must be jwt or public")
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
-        if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
+        if config.external_url and not is_http_url(config.external_url):
             raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
         for host in filter(None, (*config.domains, urlsplit(config.external_url).hostname)):
             if config.site_of(host) is not None:

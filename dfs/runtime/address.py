@@ -17,6 +17,7 @@ from zope.interface import directlyProvides
 from dfs.runtime.errors import SettingError
 
 MAX_DOMAINS = 32
+HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"  # a host name, or an IPv4 address
 
 CONNECT_TIMEOUT = 5.0
 """Seconds until an attempt to connect is given up."""
@@ -120,3 +121,8 @@ def parse_networks(text: str) -> Networks:
         return tuple(ip_network(word.strip(), strict=False) for word in text.split(","))
     except ValueError:
         raise SettingError(f"{text!r} is not a list of IP addresses or networks, as in 127.0.0.1,10.0.0.0/8") from None
+
+
+def is_http_url(text: str) -> bool:
+    """Whether it is an http:// or https:// address, with a path or without, and with no query."""
+    return re.fullmatch(rf"https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?", text) is not None

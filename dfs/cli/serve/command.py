@@ -32,7 +32,7 @@ from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
 from dfs.protocol.messages import MAX_PEERS
-from dfs.runtime.address import Address, parse_address, parse_addresses, parse_domains, parse_networks
+from dfs.runtime.address import Address, is_http_url, parse_address, parse_addresses, parse_domains, parse_networks
 from dfs.runtime.capacity import usable_memory
 from dfs.runtime.container import platform
 from dfs.runtime.errors import SettingError
@@ -124,6 +124,12 @@ def _networks(text: str) -> str:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
+def _url(text: str) -> str:
+    if not is_http_url(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a URL such as https://s3.example.org")
+    return text
+
+
 def _readers(text: str) -> str:
     if text.lower() not in ("jwt", "public"):
         raise argparse.ArgumentTypeError(f"{text!r} is neither jwt nor public")
@@ -160,7 +166,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "gateway": _door,
     "https": lambda text: text if text == "off" else _door(text),
     "console": _door,
-    "external_url": str,
+    "external_url": _url,
     "minio_metrics": _readers,
     "trusted_proxy": _networks,
     "website_domain": _domains,
@@ -233,7 +239,8 @@ def _read_variables(options: argparse.Namespace) -> list[str]:
     used = []
     flags = {f"DFS_{name.upper()}": name for name in VARIABLES} | minio.FLAGS | (minio.DOORS if platform() else {})
     for variable, name in flags.items():
-        if getattr(options, name) is None and (text := os.environ.get(variable)):
+        given = os.environ if variable.startswith("DFS_") else options.minio_variables
+        if getattr(options, name) is None and (text := given.get(variable)):
             text = minio_command.door(text) if variable in minio.DOORS else text
             try:
                 setattr(options, name, VARIABLES[name](text))
@@ -271,6 +278,7 @@ def _check(options: argparse.Namespace) -> None:
     if len(dict(options.mirror)) < len(options.mirror):
         raise UsageError("two mirrors have the same name", "a mirror has one target; add another with `dfs mirror add`")
     options.domain = options.domain and ",".join(options.domain)
+    options.minio_variables = minio.read_variables(os.environ)
     options.variables = _read_variables(options)
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
@@ -389,8 +397,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         doors = doors_of(options, address or network.EVERYWHERE, tell)
         return await read_only.serve(options, given, doors, runtime, tell)
     machine = Machine(evolve(given, peers=options.peers or ()), runtime, tell)
-    first = from_environment(os.environ, reads_minio=not options.install)
-    for note in minio.notes(os.environ, [*options.variables, *first.variables]):
+    first = from_environment(os.environ, {} if options.install else options.minio_variables)
+    for note in minio.notes(options.minio_variables, [*options.variables, *first.variables]):
         tell(note)
     if options.install and first:
         raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")

@@ -59,6 +59,15 @@ class EntryTests(SynchronousTestCase):
         self.assertEqual(self.server(".dfs/chunks", "later"), ["serve", f"{self.home}/volume/.dfs"])
         self.assertEqual(os.environ["MINIO_DEFAULT_BUCKETS"], ",later,media")
 
+    def test_file_of_variables(self):
+        """It may name the volumes, and its buckets do not displace the prepared ones."""
+        (self.home / "volume" / "media").mkdir(parents=True)
+        (self.home / "config.env").write_text("MINIO_VOLUMES=volume\nMINIO_DEFAULT_BUCKETS=given\nDFS_TRASH=0")
+        os.environ["MINIO_CONFIG_ENV_FILE"] = "config.env"
+        self.assertEqual(self.entry["words_of"]("minio", ["server"]), ["serve", f"{self.home}/volume/.dfs"])
+        self.assertEqual(os.environ, {"DFS_CONTAINER": "1", "MINIO_DEFAULT_BUCKETS": "given,media"})
+        self.assertIn("DFS_TRASH in MinIO's file of variables is not used", sys.stderr.getvalue())
+
     def test_other_volumes_are_not_prepared(self):
         """An empty one is the disk itself, and one with MinIO's data gets no disk."""
         self.assertEqual(self.server("lost+found", program="docker-entrypoint.sh"), ["serve", f"{self.home}/volume"])

@@ -1,5 +1,6 @@
 """The first S3 key, as the environment gives it."""
 
+import os
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -9,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli import minio_environment as minio
 from dfs.cli.errors import UsageError
 from dfs.cli.first_key import FirstKey, from_environment
+from dfs.cli.parse import parse
 from dfs.client.api import connect
 from dfs.client.concurrency import gather
 from dfs.protocol.security.logins import signing_key
@@ -54,20 +56,61 @@ class SecretFileTests(SynchronousTestCase):
             self.assertEqual(first.keys, ("first-key", "first secret"))
 
 
+def with_minio(environment):
+    return from_environment(environment, minio.read_variables(environment))
+
+
+class EnvFileTests(SynchronousTestCase):
+    def file(self, content):
+        path = Path(self.mktemp()).resolve()
+        path.write_bytes(content)
+        return {minio.ENV_FILE: str(path)}
+
+    def test_wins(self):
+        """Its lines are read as MinIO reads them, and win over the environment and over the files of keys."""
+        lines = b'# MinIO\r\n\r\nMINIO_ROOT_USER=filed\r\n export MINIO_ROOT_PASSWORD="a=b #cdefg"\nDFS_BUCKETS=box'
+        given = self.file(lines) | {minio.USER: "plain", f"{minio.PASSWORD}_FILE": "/dev/null", minio.BUCKETS: "media"}
+        first = with_minio(given)
+        self.assertEqual((first.keys, first.buckets, first.new_buckets), (("filed", "a=b #cdefg"), {}, {"media": 0}))
+        self.assertTrue(minio.notes(minio.read_variables(given), first.variables)[1].endswith("not used: DFS_BUCKETS"))
+
+    def test_missing(self):
+        """MinIO starts without it too.  It is named as not used."""
+        variables = minio.read_variables({minio.ENV_FILE: self.mktemp()})
+        self.assertIn(f"not used: {minio.ENV_FILE}", *minio.notes(variables, ()))
+
+    def test_refusals(self):
+        """Each names the variable, and shows nothing of the file."""
+        contents = b"SECRET", b"A=SECRET\0", b"A=SECRET\xff", b"A=SECRET\n" * 10_000
+        for given in *map(self.file, contents), {minio.ENV_FILE: "."}:
+            refusal = str(self.assertRaises(UsageError, minio.read_variables, given))
+            self.assertIn(minio.ENV_FILE, refusal)
+            self.assertNotIn("SECRET", refusal)
+
+    def test_flags(self):
+        """Those that stand for flags come from the file too, lose their spaces, and are refused by their names."""
+        given = self.file(b"MINIO_SERVER_URL='https://s3.example.org '") | {"MINIO_PROMETHEUS_AUTH_TYPE": "public "}
+        self.patch(os, "environ", given)
+        options = parse(["serve", "/disk"])
+        self.assertEqual((options.external_url, options.minio_metrics), ("https://s3.example.org", "public"))
+        os.environ.update(self.file(b"MINIO_SERVER_URL=s3.example.org"))
+        self.assertIn("MINIO_SERVER_URL", str(self.assertRaises(UsageError, parse, ["serve", "/disk"])))
+
+
 class MinioTests(SynchronousTestCase):
     ROOT = {minio.USER: "root", minio.PASSWORD: "root secret"}
 
     def test_pasted(self):
         """Spaces and line ends around the root keys are dropped."""
         given = {name: f"\ufeff{value} \r\n" for name, value in self.ROOT.items()}
-        self.assertEqual(from_environment(given, True).keys, ("root", "root secret"))
+        self.assertEqual(with_minio(given).keys, ("root", "root secret"))
 
     def test_ours_win(self):
         """MinIO's are then named as not used, and are not checked."""
         given = {"DFS_ACCESS_KEY": "ours", "DFS_SECRET_KEY": "our secret", "DFS_BUCKETS": "box", minio.BUCKETS: "?"}
-        first = from_environment(given | self.ROOT, True)
+        first = with_minio(given | self.ROOT)
         self.assertEqual((first.keys, first.new_buckets), (("ours", "our secret"), {}))
-        (note,) = minio.notes(given | self.ROOT, first.variables)
+        (note,) = minio.notes(minio.read_variables(given | self.ROOT), first.variables)
         self.assertTrue(note.endswith(f"not used: {minio.BUCKETS}, {minio.PASSWORD}, {minio.USER}"))
         self.assertFalse(from_environment(self.ROOT))
 
@@ -76,18 +119,18 @@ class MinioTests(SynchronousTestCase):
         given = {"ENABLE": "on", "ENDPOINT": "http://a/", "ENABLE_OFF": "off", "ENDPOINT_OFF": "http://c/"}
         given |= {"ENABLE_MY_APP": "on", "ENDPOINT_MY_APP": "http://b/", "AUTH_TOKEN_MY_APP": "t", "QUEUE_DIR": "/q"}
         given = {minio.WEBHOOK + name: value for name, value in given.items()}
-        first = from_environment(given, True)
+        first = with_minio(given)
         found = [(each.name, each.text, each.token) for each in first.webhooks]
         self.assertEqual(found, [("_", "http://a/", b""), ("MY_APP", "http://b/", b"t")])
         self.assertEqual(len(first.variables), 5)
         bad = given | {f"{minio.WEBHOOK}ENDPOINT": "me:SECRET@a"}
-        self.assertNotIn("SECRET", str(self.assertRaises(UsageError, from_environment, bad, True)))
+        self.assertNotIn("SECRET", str(self.assertRaises(UsageError, with_minio, bad)))
 
     def test_older_names(self):
         """MinIO still obeys them, where the newer ones are not set."""
         older = {minio.OLDER_USER: "older", minio.OLDER_PASSWORD: "older secret"}
-        self.assertEqual(from_environment(older, True).keys, ("older", "older secret"))
-        self.assertEqual(from_environment(older | self.ROOT, True).keys, ("root", "root secret"))
+        self.assertEqual(with_minio(older).keys, ("older", "older secret"))
+        self.assertEqual(with_minio(older | self.ROOT).keys, ("root", "root secret"))
 
     def test_files(self):
         """A Docker secret wins over the plain variable, and a missing one yields to it."""
@@ -95,8 +138,8 @@ class MinioTests(SynchronousTestCase):
         self.patch(minio, "SECRETS", str(folder))
         (folder / "secret_key").write_text("from a file\r\n", "utf-16")
         files = {f"{minio.USER}_FILE": "access_key", f"{minio.PASSWORD}_FILE": "secret_key"}
-        self.assertEqual(from_environment(self.ROOT | files, True).keys, ("root", "from a file"))
-        self.assertIn("USER_FILE", str(self.assertRaises(UsageError, from_environment, files, True)))
+        self.assertEqual(with_minio(self.ROOT | files).keys, ("root", "from a file"))
+        self.assertIn("USER_FILE", str(self.assertRaises(UsageError, with_minio, files)))
 
     def test_refusals(self):
         """Each names its variable."""
@@ -104,10 +147,11 @@ class MinioTests(SynchronousTestCase):
             (minio.PASSWORD, "short"),
             (minio.USER, ""),
             (minio.BUCKETS, "box:read"),
+            (f"{minio.WEBHOOK}ENABLE", "yes"),
             ("DFS_ACCESS_KEY", "half"),
         ):
-            self.assertIn(name, str(self.assertRaises(UsageError, from_environment, self.ROOT | {name: value}, True)))
+            self.assertIn(name, str(self.assertRaises(UsageError, with_minio, self.ROOT | {name: value})))
 
     def test_narrower_cors(self):
         """Buckets are not opened to every site if MinIO's were not."""
-        self.assertEqual(from_environment({minio.BUCKETS: "box", minio.ORIGINS: "https://a.test"}, True).cors, ())
+        self.assertEqual(with_minio({minio.BUCKETS: "box", minio.ORIGINS: "https://a.test"}).cors, ())
