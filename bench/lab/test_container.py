@@ -101,10 +101,23 @@ class ImageTests(EngineCase):
             self.assertEqual(list(pool.map(round_trip, range(10))), [True] * 10)
         self.assertEqual(json.loads(self.inside("dfs", "status", "--json"))["health"]["problems"], [])
 
+        self.set_up_without_mc()
+
         self.compose("down")
         self.up(command=None, volumes=["data:/bitnami/minio/data"])
         self.assertTrue(self.console_page().endswith(":9001/_console/"))
         self.assertTrue(self.s3(URL, KEYS).get_object(Bucket="media", Key="7")["Body"].read() == content)
+
+    def set_up_without_mc(self) -> None:
+        """The manual's service makes a user with a policy, and may run twice."""
+        block = re.search(r"```yaml\n(.*?)```", (ROOT / "doc" / "containers.md").read_text(), re.DOTALL)
+        assert block is not None
+        (self.project / "setup.yaml").write_text(block[1].replace("image: dfs", f"image: {IMAGE}"))
+        for _ in range(2):
+            self.compose("--file=compose.yaml", "--file=setup.yaml", "run", "--rm", "-T", "setup")
+        app = self.s3(URL, {"access_key_id": "app", "secret_access_key": "change-this-secret"})
+        app.put_object(Bucket="media", Key="of-app", Body=b"")
+        self.assertRaises(app.exceptions.ClientError, app.create_bucket, Bucket="other")
 
     def volume_is_passed_over(self) -> None:
         self.assertIn("name the volume /srv instead", self.refusal(command=None, volumes=["data:/srv"]))
