@@ -49,6 +49,7 @@ class WordTests(SynchronousTestCase):
         self.assertEqual(parse(["node", "maintenance", "a", "--for", "10m"]).seconds, 600.0)
         self.assertTrue(parse(["node", "maintenance", "a", "--end"]).end)
         self.assertTrue(parse(["node", "remove", "a", "--dry-run"]).dry_run)
+        self.assertTrue(parse(["node", "remove", "a", "--discard-unknown"]).discard_unknown)
         self.assertEqual(parse(["node", "list"]).action, "list")
 
     def test_rebalance(self) -> None:

@@ -191,6 +191,17 @@ class ForgottenFolderTests(SynchronousTestCase):
         self.cluster.world.run_until(lambda: chunk.node != number or bool(chunk.refused), 30.0)
         self.assertEqual(chunk.refused, [])
 
+    def test_inventory_after_a_fork(self) -> None:
+        """During a fork the replicas of ended files count as unknown, so a removal needs a new count afterwards."""
+        chunk = self.started()
+        fork = m.Fork(Lineage((Run(5, 1),), 9, 9), "elsewhere")
+        self.cluster.done(m.ReportWitness(fork), m.Done)
+        self.cluster.world.run(5.0)
+        chunk.taken.clear()
+        self.cluster.done(m.EndForks((fork,)), m.Done)
+        self.cluster.world.run(5.0)
+        self.assertEqual(len(chunk.taken), 1)
+
     def test_half_upgraded(self) -> None:
         """At level 7 a live node is removed as before, and one that was forgotten dead is not refused (S39)."""
         self.patch(feature_level, "LEVEL", 7)
