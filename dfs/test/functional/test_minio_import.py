@@ -79,6 +79,21 @@ class ImportTests(GuideCase):
         self.assertIn("'a/b'", "".join(self.run_import("--bucket", "new")["left_out"]))
         self.assertEqual(ours.get_object(Bucket="new", Key="a/b")["Body"].read(), b"kept")
 
+    def test_container_without_a_volume(self):
+        """A move is refused while the disk goes with the container, and only so long."""
+        theirs = self.start_minio()
+        theirs.create_bucket(Bucket="photos")
+        theirs.put_object(Bucket="photos", Key="a", Body=b"only copy")
+        self.environment |= aws_environment(self.folder, self.url, KEYS)
+        move = "import", self.url, "--move", "--yes", "--bucket", "photos"
+        disks = self.drives("in-memory")
+
+        served = self.serve(1, disks, DFS_CONTAINER="1")
+        self.assertIn("is deleted with its container", self.dfs(*move, code=2))
+        served.stop()
+        self.serve(1, disks)
+        self.assertIn("Erased 1 version", self.dfs(*move))
+
     def other_service(self):
         """From Python, and in pages of three.  The source is our own gateway, which lists neither tags nor locks."""
         theirs = boto_client(self.url, KEYS)
