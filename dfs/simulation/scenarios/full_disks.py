@@ -14,6 +14,7 @@ from dfs.client.errors import ClusterFull, DFSError, FileTooLarge, Unavailable
 from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
 from dfs.protocol.messages import RebalanceAction, Remedy
 from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_PROPERTIES, NodeState, Properties
+from dfs.simulation.checks.free_space import seconds_until_noticed
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
 from dfs.simulation.cluster.disk_view import paths
 from dfs.simulation.cluster.inspection import chunk_server_states, head_of, log_reserve
@@ -289,6 +290,22 @@ async def foreign_program(env: Environment) -> None:
     check(not any(node.fatal for node in env.cluster.nodes.values()), "a server has stopped")
 
 
+async def room_returns(env: Environment) -> None:
+    """The only member's disk is full, and then has room again, each time at another moment between two looks at it.
+    An upload succeeds as soon as that has to be noticed."""
+    (member,) = env.cluster.meta.values()
+    await env.sleep(2.0)
+    for turn in range(5):
+        running = run_away(env, [member.host.disk])
+        await env.sleep(4.0 + turn / 5)
+        error = await refused(env.put("more", 100), ClusterFull)
+        check("metadata members" in error.message, f"the refusal says: {error.message}")
+        running.stop()
+        member.host.disk.volume.foreign = 0
+        await env.sleep(seconds_until_noticed(env.cluster.settings))
+        await env.put(f"d/{turn}", 100)
+
+
 def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
     """A program that takes every free byte of these disks, until it is stopped."""
 
@@ -418,6 +435,7 @@ SCENARIOS = (
     Scenario("S21", "versions hold the space", versions_hold_it, SHARED),
     Scenario("S21", "healing fills the disks", healing_fills, FOUR),
     Scenario("S21", "another program fills the disks", foreign_program, SHARED),
+    Scenario("S21", "room returns between two looks", room_returns, evolve(FOUR, meta_nodes=1)),
     Scenario("S21", "another program never stops writing", runaway_program, NO_TRASH),
     Scenario("S21", "it takes the last bytes late", slow_runaway, NO_TRASH),
     Scenario("S21", "it does so beside a dead member", runaway_beside_a_dead_member, NO_TRASH),

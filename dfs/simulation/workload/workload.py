@@ -26,6 +26,7 @@ from dfs.protocol.values import file_digest
 from dfs.simulation.checks.acknowledged import AcknowledgedCheck
 from dfs.simulation.checks.claims import ClaimCheck
 from dfs.simulation.checks.durability import DurabilityCheck
+from dfs.simulation.checks.free_space import seconds_until_noticed
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, HostDown, SimulatedCluster
 from dfs.simulation.cluster.disk_view import peek, remove_file
@@ -98,7 +99,7 @@ class Workload:
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
-        heard = cluster.sleep(1.5 * self.plan.settings.heartbeat_interval)  # only then the leader knows of new room
+        heard = cluster.sleep(seconds_until_noticed(self.plan.settings))  # only then the leader knows of new room
         await gatherResults(clients, consumeErrors=True)
         await self.faults.operator.finish()
         await self.faults.node_admin.finish()
