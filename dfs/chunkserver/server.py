@@ -266,6 +266,7 @@ class ChunkServer(Service):
             config.node, store, founding, runtime.reactor.seconds, lambda: status.heard, self._end_later
         )
         status.is_freeing = lambda: quarantine.is_freeing or compactor.is_freeing
+        status.review_unfinished = quarantine.review_unfinished
         status.bad_paths = self._pool.paths.bad
         status.clients = lambda now: (service.clients, gets.traffic.rate(now))
         store.damage.on_damage = partial(self._report_damage, status)

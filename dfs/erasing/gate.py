@@ -11,21 +11,21 @@ from dfs.protocol.errors import Forbidden
 
 
 @frozen
-class Permit:
+class ErasurePermit:
     """Allows one erasure, now.  Only this module makes one."""
 
     verdict: Verdict
 
 
-def try_permit(proof: Proof) -> Permit | None:
+def try_permit(proof: Proof) -> ErasurePermit | None:
     """A permit, or None if the proof does not hold."""
     verdict = rule.decide(proof)
-    return Permit(verdict) if verdict.is_allowed else None
+    return ErasurePermit(verdict) if verdict.is_allowed else None
 
 
-def permit(proof: Proof) -> Permit:
+def permit(proof: Proof) -> ErasurePermit:
     """A permit.  Raises Forbidden, with the reason, if the proof does not hold."""
     verdict = rule.decide(proof)
     if not verdict.is_allowed:
         raise Forbidden(f"nothing is erased, because {verdict.value}")
-    return Permit(verdict)
+    return ErasurePermit(verdict)

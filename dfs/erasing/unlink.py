@@ -13,7 +13,7 @@ from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.small_files import erasing
 from dfs.erasing import rule
-from dfs.erasing.gate import Permit
+from dfs.erasing.gate import ErasurePermit
 from dfs.erasing.proofs import DiskKey, MemberFolder
 from dfs.erasing.rule import Verdict
 from dfs.runtime.local_cluster import METADATA
@@ -22,7 +22,7 @@ DISCARDED = f"{METADATA}.discarded"
 """The name of a member's folder while it is being deleted.  What a crash leaves of it must not look like a member."""
 
 
-def erase_file(disk: IDisk, path: str, permit: Permit, is_durable: bool = True) -> None:
+def erase_file(disk: IDisk, path: str, permit: ErasurePermit, is_durable: bool = True) -> None:
     """Delete a replica, a quarantined file or a segment.  A file that is missing counts as deleted."""
     assert permit.verdict.is_allowed
     with suppress(NotFound):

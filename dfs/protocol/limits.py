@@ -29,6 +29,10 @@ MEDIUM_LEVEL = 5  # the feature level from which medium files are put together
 SHARD_BATCH_LEVEL = 6  # the same for their shards
 NEIGHBOUR_LEVEL = 6  # the same for a client that reads the files of chunk servers
 SHARED_LEVEL = 7  # from which one request stores from shared memory, and a chunk server tells places
+ERASING_LEVEL = 8
+"""From this level on, a chunk server is told of open forks and of garbage that is in doubt, and the end of a fork adds
+files that are unfinished uploads in the served branch."""
+
 FAST_SHARDS_LEVEL = 7  # from which a shard may be known by its fast hash alone
 MAX_RECOVERED = 1024  # chunks of a file in one part of its recovery
 MAX_REPLICA_PAGE = 224  # replicas with their descriptions in a page

@@ -117,15 +117,6 @@ def stamp(disk: IDisk, layout: Layout, entry: Entry, at_ms: int, nonce: bytes) -
     return parse(target.rsplit("/", 1)[1], entry.length)
 
 
-def remove(disk: IDisk, layout: Layout, entry: Entry) -> None:
-    """Delete the file, durably; fine if it is gone.  Raises DiskError."""
-    try:
-        disk.unlink(f"{layout.quarantine}/{entry.name}")
-    except NotFound:
-        pass  # whoever removed it may have died before the sync
-    disk.sync_folder(layout.quarantine)
-
-
 class Quarantine:
     """What is set aside, in memory.  Pure; used on the reactor thread only.
 

@@ -321,17 +321,3 @@ def sync_file(file: IDiskFile) -> None:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise DiskFull(error.path, error.reason, error.errno) from error
         raise
-
-
-def remove(disk: IDisk, layout: Layout, ref: ChunkRef, durable: bool) -> bool:
-    """Unlink a replica and make that durable; False if it was absent.  Needs no free space.
-
-    The folder is synced in either case: who removed it before may have died before the sync."""
-    there = True
-    try:
-        disk.unlink(layout.path(ref))
-    except NotFound:
-        there = False
-    if durable:
-        disk.sync_folder(layout.folder(ref))
-    return there

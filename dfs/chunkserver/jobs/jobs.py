@@ -20,6 +20,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from dfs.protocol.errors import DeadlinePassed, DFSError, InternalError
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Job, JobKind, JobResult
 from dfs.protocol.values import NodeNumber
 
@@ -56,21 +57,22 @@ def key_of(job: Job | JobResult) -> Key:
 class JobQueue:
     """Jobs that wait or run, and results that nobody has taken yet.
 
-    :param perform: does one job and returns its results; raises DFSError.
+    :param perform: does one job, given the position of the leader that ordered it, and returns its results; raises
+        DFSError.
     :param ended: called when a job ended or the queue runs low: time for a heartbeat.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        perform: Callable[[Job], Awaitable[Sequence[JobResult]]],
+        perform: Callable[[Job, Lineage], Awaitable[Sequence[JobResult]]],
         at_once: int,
         ended: Callable[[], None],
     ) -> None:
         self._clock, self._perform, self._at_once, self._ended = clock, perform, at_once, ended
         self._timers: dict[Key, IDelayedCall] = {}
         self._hanging: dict[Key, Deferred[None] | None] = {}
-        self._queue: deque[Job] = deque()
+        self._queue: deque[tuple[Job, Lineage]] = deque()
         self._running: dict[Key, Deferred[None] | None] = {}
         self._results: dict[Key, tuple[JobResult, ...]] = {}
         self._sent: set[Key] = set()
@@ -79,7 +81,7 @@ class JobQueue:
     @property
     def running(self) -> tuple[int, ...]:
         """Numbers of the jobs accepted and not yet reported."""
-        return tuple(key[0] for key in self._running) + tuple(job.job for job in self._queue)
+        return tuple(key[0] for key in self._running) + tuple(job.job for job, _ in self._queue)
 
     @property
     def active(self) -> int:
@@ -100,13 +102,16 @@ class JobQueue:
             found += results
         return tuple(found)
 
-    def accept(self, jobs: Iterable[Job]) -> None:
-        """Queue the orders that are new."""
-        known = {key_of(job) for job in self._queue} | set(self._running) | set(self._results) | set(self._hanging)
+    def accept(self, jobs: Iterable[Job], issuer: Lineage) -> None:
+        """Queue the orders that are new.
+
+        :param issuer: the position of the leader that gives them.
+        """
+        known = {key_of(job) for job, _ in self._queue} | set(self._running) | set(self._results) | set(self._hanging)
         for job in jobs:
             if key_of(job) not in known and len(known) < MOST_JOBS:
                 known.add(key_of(job))
-                self._queue.append(job)
+                self._queue.append((job, issuer))
         self._next()
 
     def taken(self, results: Iterable[JobResult]) -> None:
@@ -135,11 +140,11 @@ class JobQueue:
             and len(self._hanging) < MOST_HANGING
             and not self._stopped
         ):
-            job = self._queue.popleft()
+            job, issuer = self._queue.popleft()
             key = key_of(job)
             self._running[key] = None
             self._timers[key] = self._clock.callLater(patience_of(job), self._give_up, job)
-            task = Deferred.fromCoroutine(self._run(job))
+            task = Deferred.fromCoroutine(self._run(job, issuer))
             if key in self._running:
                 self._running[key] = task
 
@@ -158,9 +163,9 @@ class JobQueue:
             self._ended()
         self._next()
 
-    async def _run(self, job: Job) -> None:
+    async def _run(self, job: Job, issuer: Lineage) -> None:
         try:
-            results = tuple(await self._perform(job))
+            results = tuple(await self._perform(job, issuer))
         except DFSError as error:
             _log.warn("job {job} failed: {error}", job=job.job, error=error)
             results = (failed(job, error),)

@@ -20,6 +20,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_REPLICA_PAGE
+from dfs.protocol.lineage import LINEAGE_LEVEL
 from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, ListReplicas, ReplicaPage
 
 SILENCE = 10.0
@@ -59,7 +60,8 @@ class RebuildRequests:
     async def answer(self, request: ListReplicas | AdoptCluster, peer: PeerInfo) -> ReplicaPage | Done:
         if isinstance(request, AdoptCluster):
             return await self.adopt(request)
-        return evolve(await self.page(request), position=self._store.witness.shown_to(peer))
+        page = await self.page(request)
+        return evolve(page, position=self._store.witness.oldest) if peer.level >= LINEAGE_LEVEL else page
 
     async def page(self, request: ListReplicas) -> ReplicaPage:
         """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""

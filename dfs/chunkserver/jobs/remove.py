@@ -1,6 +1,7 @@
 """Perform jobs that delete or trim replicas, or serve one again: each job must carry a proof.
 
-- DELETE, of garbage: a grant names what ended the file, and its last generation.
+- DELETE, of garbage: a grant names what ended the file, and its last generation.  Garbage that is in doubt goes to
+  the quarantine, unless the disk is so short of space that its time there would be over at once.
 - TRIM, of a surplus replica or one of a stale generation: a signed Removal names it by its number, and those that stay.
   It goes to the quarantine.  One that another scheme has replaced is deleted at once, because freeing its space is the
   purpose of the change.
@@ -8,6 +9,9 @@
 
 A writer that fails leaves copies or shards of an older generation, of which metadata has no record.  It only knows that
 this node was tried for the chunk.  So they go with any order after which metadata forgets that.
+
+The signature shows that a leader gave the order.  Whether it may be obeyed now is for the store to find out, piece by
+piece (dfs.erasing).
 """
 
 from __future__ import annotations
@@ -20,8 +24,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.upkeep.quarantine import QuarantineReview
+from dfs.chunkserver.upkeep.quarantine import UNFINISHED, QuarantineReview
+from dfs.erasing.proofs import Cause, Order
 from dfs.protocol.errors import BadRequest, Busy, Forbidden
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Job
 from dfs.protocol.messages.removal import RemovalKind, refusal
 from dfs.protocol.redundancy import is_shard
@@ -58,7 +64,7 @@ class Remover:
         self._reactor, self._store, self._quarantine = reactor, store, quarantine
         self._keys, self._clock, self._number, self._term = keys, clock, number, term
 
-    async def delete(self, job: Job) -> int:
+    async def delete(self, job: Job, issuer: Lineage) -> int:
         """Delete garbage: the job has a grant, signed by metadata, that names what ended the file
         and its last generation; bytes of another history stay.  The number of the last remove."""
         grant = job.grant
@@ -70,15 +76,23 @@ class Remover:
             await deadline(puts, PUT_PATIENCE, self._reactor)
         except DeadlineExceeded:
             raise Busy("the chunk is still being written") from None
-        self._store.ended.note(job.file_id, grant.generation)
-        number, index = self._store.numbers.as_of, self._store.index
+
+        store = self._store
+        order = Order(Cause.FILE_ENDED, issuer)
+        sets_aside = job.is_in_doubt and not store.disk.is_short
+        store.ended.note(job.file_id, grant.generation, order)
+        number, index = store.numbers.as_of, store.index
         for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
-            if may_delete(grant.generation, held.generation):
-                number = await self._store.delete(ChunkRef(held.file_id, held.index, held.generation))
-        await self._quarantine.garbage(job.file_id, job.index, grant.generation)
+            if not may_delete(grant.generation, held.generation):
+                continue
+            if sets_aside:
+                number = await store.trim(held.ref, held.number, UNFINISHED, order)
+            else:
+                number = await store.delete(held.ref, order)
+        await self._quarantine.garbage(job.file_id, job.index, grant.generation, order, keeps_whole=sets_aside)
         return number
 
-    async def trim(self, job: Job) -> int:
+    async def trim(self, job: Job, issuer: Lineage) -> int:
         """See dfs.protocol.messages.removal: the replica of exactly one number goes to the quarantine; having none is
         success. The number of the remove.  Raises Forbidden."""
         removal = job.removal
@@ -90,23 +104,25 @@ class Remover:
         sentence = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
         if sentence:
             raise Forbidden(sentence)
-        await self._remove_abandoned(ref, Generation(removal.committed - 1))
+
+        order = Order(Cause.NEVER_COMMITTED if removal.kind is RemovalKind.STALE else Cause.REPLACED, issuer)
+        await self._remove_abandoned(ref, Generation(removal.committed - 1), Order(Cause.NEVER_COMMITTED, issuer))
         if removal.kind is RemovalKind.STALE and is_shard(job.index):  # it was never acknowledged
-            return await self._store.delete(ref, removal.number)
+            return await self._store.delete(ref, order, removal.number)
         if removal.kind is RemovalKind.RECODED:
             self._store.packed.note_converted(ref)
-            return await self._store.delete(ref, removal.number)
-        return await self._store.trim(ref, removal.number, removal.kind.name.lower())
+            return await self._store.delete(ref, order, removal.number)
+        return await self._store.trim(ref, removal.number, removal.kind.name.lower(), order)
 
-    async def _remove_abandoned(self, ref: ChunkRef, bound: Generation) -> None:
+    async def _remove_abandoned(self, ref: ChunkRef, bound: Generation, order: Order) -> None:
         """The other pieces of the chunk whose generation is at most ``bound``.  Copies go to the quarantine."""
         store = self._store
         for shard in store.index.shards(ref.file_id, ref.index):
             if may_delete(bound, shard.generation):
-                await store.delete(ChunkRef(shard.file_id, shard.index, shard.generation))
+                await store.delete(shard.ref, order)
         for copy in [] if is_shard(ref.index) else store.index.generations(ref.file_id, ref.index):
             if copy.generation != ref.generation and may_delete(bound, copy.generation):
-                await store.trim(ChunkRef(copy.file_id, copy.index, copy.generation), copy.number, "stale")
+                await store.trim(copy.ref, copy.number, "stale", order)
 
     async def restore(self, job: Job) -> int:
         """The replica's new number."""

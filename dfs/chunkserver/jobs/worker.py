@@ -26,6 +26,7 @@ from dfs.protocol.errors import (
     ReplicaCorrupt,
     ReplicaNotFound,
 )
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import PROBE_FILE, Job, JobKind, JobResult
 from dfs.protocol.values import ChunkRef, NodeNumber
 from dfs.runtime.interfaces import Runtime
@@ -51,19 +52,19 @@ class Worker:
         self._remover, self._number = remover, number
         self.on_sent: Callable[[Job], None] = lambda job: None
 
-    async def perform(self, job: Job) -> Sequence[JobResult]:
-        """Run a job and return its results.  Raises DFSError."""
+    async def perform(self, job: Job, issuer: Lineage) -> Sequence[JobResult]:
+        """Run a job of a leader at this position, and return its results.  Raises DFSError."""
         match job.kind:
             case JobKind.COPY if job.file_id == PROBE_FILE and job.targets:
                 return [await self._probe(job)]
             case JobKind.COPY:
                 return await self._copy(job)
             case JobKind.DELETE:
-                return [_done(job, self._number(), await self._remover.delete(job))]
+                return [_done(job, self._number(), await self._remover.delete(job, issuer))]
             case JobKind.VERIFY:
                 return [await self._look(job)]
             case JobKind.TRIM:
-                return [_done(job, self._number(), await self._remover.trim(job))]
+                return [_done(job, self._number(), await self._remover.trim(job, issuer))]
             case JobKind.RESTORE:
                 return [_done(job, self._number(), await self._remover.restore(job))]
             case JobKind.RECODE:

@@ -7,8 +7,8 @@ until then results are sent again.
 While its disk has failed the server sends no heartbeats, only reports of its health.  So metadata declares it dead
 after the usual time, and the first heartbeat after the disk has recovered brings it back.
 
-A leader that lacks the folder's position may have been put back.  Nothing that it says is taken before it has accepted
-a registration with that position, which opens a fork.
+A leader that lacks one of the folder's positions may have been put back.  Nothing that it says is taken before it has
+accepted a registration with that position, which opens a fork.
 
 A registration that is refused for good (another process serves this folder) ends the process; whatever else fails
 is tried again.
@@ -16,6 +16,7 @@ is tried again.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
@@ -32,12 +33,13 @@ from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.store.witness import MAX_BRANCHES
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader, NotReady
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import (
     BadPath,
     ChunkCommit,
@@ -98,6 +100,7 @@ class NodeStatus:
 
     :ivar number: our node number, 0 while it is not known.
     :ivar term: the highest of the leaders that were heard.
+    :ivar review_unfinished: has the quarantine look at the replicas of unfinished uploads now.
     :ivar is_freeing: whether the server is giving space back by itself.
     :ivar streams: counts the transfers in progress.
     :ivar clients: at a moment, how many of them are clients', and the bytes/s of these.
@@ -119,6 +122,7 @@ class NodeStatus:
         self.clients: Callable[[float], tuple[int, int]] = lambda now: (0, 0)
         self.bad_paths: Callable[[], tuple[BadPath, ...]] = tuple
         self.is_freeing: Callable[[], bool] = bool
+        self.review_unfinished: Callable[[], None] = lambda: None
         self.term = 0
         self.heard: float | None = None
         """When a metadata server answered a beat last, seconds of the reactor."""
@@ -128,14 +132,13 @@ class NodeStatus:
         self.streams = streams
         self.founding, self.gate, self.rings = founding, gate, rings
 
-    async def register(self) -> Register:
+    async def register(self, position: Lineage | None) -> Register:
         """The registration to send now.  Its number says how far this folder has come, writes under way included:
         metadata may have heard of them, and takes one that counts to less for put back from an older copy."""
         who, space = self.who, await self.store.disk.space()
         return Register(
             who.name, who.address, who.incarnation, who.boot, who.rack, space.total, self._for_uploads(space),
-            self.store.numbers.last, encrypted=who.encrypted, available=space.free,
-            position=self.store.witness.position,
+            self.store.numbers.last, encrypted=who.encrypted, available=space.free, position=position,
         )  # fmt: skip
 
     def _for_uploads(self, space: Space) -> int:
@@ -218,7 +221,8 @@ class Reporter:
         self._timer: IDelayedCall | None = None
         self._waiting: Deferred[IConnection] | None = None
         self._registered = False
-        self._shown: Lineage | None = None  # the position in the last registration that this connection has taken
+        self._shown: deque[Lineage] = deque(maxlen=MAX_BRANCHES)  # in the last registrations on this connection
+        self._to_show: Lineage | None = None
         self._said = ""
         self._listing = False
         self.leads = False
@@ -253,7 +257,8 @@ class Reporter:
                 connection = await self._waiting
                 self._waiting = None
                 self._registered = self.leads = False
-                self._told = self._shown = None
+                self._told = None
+                self._shown.clear()
                 while not self._stopped:
                     await self._report(connection)
                     self._said = ""
@@ -309,7 +314,7 @@ class Reporter:
         status.heard = self._clock.seconds()
         self.leads, protection = answer.leads, answer.protection
         status.gate.observe(protection, is_current=answer.leads and answer.term >= status.term)
-        if answer.register or not self._follow(answer.position):
+        if answer.register or (answer.leads and not self._follow(answer)):
             self._registered = False
             self._kicked = True
             return
@@ -321,20 +326,38 @@ class Reporter:
             status.term = max(status.term, answer.term)
             status.store.disk.room.tables = answer.tables
             status.jobs.taken(beat.results)
-            status.jobs.accept(answer.jobs)
+            status.jobs.accept(answer.jobs, status.store.witness.served)
         if answer.inventory:
             self._begin_inventory(connection)
         await self._report_health(connection, health)
         await self._fetch_ring(connection, protection)
 
-    def _follow(self, position: Lineage | None) -> bool:
-        """Take a leader's position, unless that leader has to be shown ours first."""
-        witness = self._status.store.witness
-        if position is not None:
-            if (ours := witness.position) is not None and ours != self._shown and not contains(position, ours):
+    def _follow(self, answer: HeartbeatAnswer) -> bool:
+        """Take a leader's position.  Returns False if that leader has to be shown one of ours first."""
+        status = self._status
+        witness = status.store.witness
+        position = answer.position or Lineage()  # a new cluster has no run yet
+        lacked = witness.lacked_by(position)
+        for each in lacked:
+            if not self._was_shown(each, answer.is_forked):
+                self._to_show = each
                 return False
-            witness.told(position)
+
+        has_fork_opened = answer.is_forked and not witness.is_forked
+        witness.told(position, answer.is_forked)
+        if has_fork_opened:  # its end may bring files back
+            status.store.ended.forget()
+            status.review_unfinished()
+        if lacked and not answer.is_forked:  # the branch that was given up may have had higher terms
+            status.term = min(status.term, answer.term)
         return True
+
+    def _was_shown(self, position: Lineage, is_forked: bool) -> bool:
+        """While a fork is open anyway, an earlier position in the same run will do.  Otherwise a branch that goes on
+        elsewhere would cost a registration for each heartbeat."""
+        if is_forked:
+            return any(each.changed_run == position.changed_run for each in self._shown)
+        return position in self._shown
 
     async def _ask_protection(self, connection: IConnection) -> None:
         """Ask whether the cluster is protected, which an unregistered server cannot learn from heartbeats."""
@@ -367,7 +390,7 @@ class Reporter:
     async def _register(self, connection: IConnection) -> None:
         """Register; a node that does not lead may not be able to, and is asked again with the next heartbeat."""
         self._status.founding.check(connection)
-        request = await self._status.register()
+        request = await self._status.register(self._to_show or self._status.store.witness.oldest)
         try:
             answer = await connection.call(request, CALL_TIMEOUT)
         except NotLeader:
@@ -386,7 +409,9 @@ class Reporter:
         await self._status.store.numbers.raise_to(answer.highest)
         self._status.registered(answer)
         self._registered = True
-        self._told, self._shown = None, request.position
+        self._told = self._to_show = None
+        if request.position is not None:
+            self._shown.append(request.position)
         if answer.inventory:
             self._begin_inventory(connection)
 
@@ -414,3 +439,4 @@ class Reporter:
 
     def _inventory_ended(self, _: None) -> None:
         self._listing = False
+        self._status.review_unfinished()  # a leader that has their files knows only now that it lacks them here

@@ -10,6 +10,7 @@ from collections import OrderedDict
 
 from twisted.internet.interfaces import IReactorTime
 
+from dfs.erasing.proofs import Order
 from dfs.protocol.values import FileId, Generation, may_delete
 
 SECONDS = 900.0  # for which TCP repeats what it could not deliver
@@ -19,19 +20,22 @@ MOST = 20_000
 class EndedFiles:
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
-        self._orders: OrderedDict[FileId, tuple[Generation, float]] = OrderedDict()
+        self._orders: OrderedDict[FileId, tuple[Generation, float, Order]] = OrderedDict()
 
-    def note(self, file_id: FileId, bound: Generation) -> None:
+    def note(self, file_id: FileId, bound: Generation, order: Order) -> None:
         """A signed order deletes the file's generations up to ``bound``."""
-        self._orders[file_id] = bound, self._clock.seconds() + SECONDS
+        self._orders[file_id] = bound, self._clock.seconds() + SECONDS, order
         self._orders.move_to_end(file_id)
         if len(self._orders) > MOST:
             self._orders.popitem(last=False)
 
     def forget(self) -> None:
-        """The metadata was recovered, and may have lost the ends of these files.  Repair then sends their pieces."""
+        """Forget all orders, after a recovery or a fork that may bring files back.  Repair then sends their pieces."""
         self._orders.clear()
 
-    def covers(self, file_id: FileId, generation: Generation) -> bool:
-        order = self._orders.get(file_id)
-        return order is not None and may_delete(order[0], generation) and self._clock.seconds() < order[1]
+    def order_for(self, file_id: FileId, generation: Generation) -> Order | None:
+        """The order that covers this generation of a file, if there is one."""
+        if (known := self._orders.get(file_id)) is None:
+            return None
+        bound, expires, order = known
+        return order if may_delete(bound, generation) and self._clock.seconds() < expires else None

@@ -43,6 +43,9 @@ from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.saved import SavedIndex
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, Space
+from dfs.erasing import gate
+from dfs.erasing.gate import ErasurePermit
+from dfs.erasing.proofs import DuplicatePiece
 from dfs.protocol.errors import DFSError, NoSpace, StaleGeneration
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, FileId, Generation, may_delete
@@ -274,7 +277,12 @@ class PackedReplicas:
 
     # ---- taking away ----------------------------------------------------------------------------
 
-    async def mark(self, place: Place, ref: ChunkRef, kind: int) -> None:
+    async def erase(self, place: Place, ref: ChunkRef, permit: ErasurePermit) -> None:
+        """Mark a record as removed, durably, so that compaction drops its bytes.  Raises DiskFailed."""
+        assert permit.verdict.is_allowed
+        await self._mark(place, ref, REMOVED)
+
+    async def _mark(self, place: Place, ref: ChunkRef, kind: int) -> None:
         """Change the kind of a record, durably.  Raises DiskFailed."""
         number = place.segment
         self._marking[number] += 1
@@ -323,11 +331,11 @@ class PackedReplicas:
     async def set_aside(self, ref: ChunkRef, place: Place, length: int, reason: str) -> None:
         """Into the quarantine, then away from its segment; what the disk does not read is set aside in its place.
         Whoever asks holds the lock.  Raises NoSpace, DiskFailed."""
-        if await self._copy_aside(ref, place, length, reason) is None:
-            await self.mark(place, ref, ASIDE)
+        if (entry := await self._copy_aside(ref, place, length, reason)) is None:
+            await self._mark(place, ref, ASIDE)
             self.unreadable[place] = (ref, length)
         else:
-            await self.mark(place, ref, REMOVED)
+            await self.erase(place, ref, gate.permit(DuplicatePiece(ref, entry.ref)))
 
     async def _copy_aside(self, ref: ChunkRef, place: Place, length: int, reason: str) -> Entry | None:
         """A copy of the record in the quarantine, listed there before the record is marked: where that fails the copy
@@ -338,13 +346,16 @@ class PackedReplicas:
             self._quarantine.add(entry)
         return entry
 
-    async def forget_unreadable(self, file_id: FileId, index: int, bound: Generation) -> None:
+    async def forget_unreadable(
+        self, file_id: FileId, index: int, bound: Generation, permit: Callable[[], ErasurePermit]
+    ) -> None:
         """The file has ended: its chunk's records that were set aside in their place go, generations of ``bound``'s
-        history up to it.  Raises DiskFailed."""
+        history up to it.  Raises DiskFailed, and what ``permit`` raises."""
         for place, (ref, _) in list(self.unreadable.items()):
             if (ref.file_id, ref.index) == (file_id, index) and may_delete(bound, ref.generation):
+                granted = permit()
                 del self.unreadable[place]
-                await self.mark(place, ref, REMOVED)
+                await self.erase(place, ref, granted)
 
     async def retry(self, place: Place) -> Entry | None:
         """Move what was set aside in its place into the quarantine, if the disk reads it by now: what it is there.
@@ -358,7 +369,7 @@ class PackedReplicas:
             entry = await self._copy_aside(ref, place, length, "unreadable")
             if entry is not None:
                 self.unreadable.pop(place, None)  # its file may have ended meanwhile
-                await self.mark(place, ref, REMOVED)
+                await self.erase(place, ref, gate.permit(DuplicatePiece(ref, entry.ref)))
         return entry
 
 

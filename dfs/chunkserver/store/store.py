@@ -5,12 +5,14 @@ Invariants:
 - A replica is in the index only after its file and name are durable.
 - One publish or delete of one generation runs at a time, so a retry beside the first try ends with one file and one
   answer.
+- A leader's order removes a replica only if the gate (dfs.erasing) permits it at the moment when it leaves the index.
 - Nothing is written any more once the disk failed (see dfs.chunkserver.store.disk).
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -26,9 +28,9 @@ from dfs.chunkserver.files.numbers import remove_if_unreadable
 from dfs.chunkserver.files.paths import Layout, chunk_folders
 from dfs.chunkserver.files.quarantine import Quarantine
 from dfs.chunkserver.files.reader import WantedRange
-from dfs.chunkserver.files.segment_format import REMOVED, SMALL, Place
+from dfs.chunkserver.files.segment_format import SMALL, Place
 from dfs.chunkserver.files.segment_writer import SmallPut
-from dfs.chunkserver.files.writer import ChunkWriter, NewFile, WriteRules, publish_all, remove
+from dfs.chunkserver.files.writer import ChunkWriter, NewFile, WriteRules, publish_all
 from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.ended import EndedFiles
@@ -45,6 +47,9 @@ from dfs.chunkserver.store.saved import SavedIndex
 from dfs.chunkserver.store.witness import Witness
 from dfs.disk import failed_sync
 from dfs.disk.interfaces import IDisk
+from dfs.erasing import gate
+from dfs.erasing.proofs import DuplicatePiece, Order
+from dfs.erasing.unlink import erase_file
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import DFSError, Forbidden, ReplicaCorrupt, ReplicaNotFound, UploadGone
 from dfs.protocol.interfaces import Block
@@ -164,14 +169,14 @@ class ChunkStore:
         does not come back after a removal; where that is bad, it takes its place."""
         ref = ChunkRef(held.file_id, held.index, held.generation)
         try:
-            await self.verify(ref)
+            kept = await self.verify(ref)
         except DFSError as error:
             _log.error("{ref} is stored twice and one copy is bad: {error}", ref=ref, error=error)
             if self.index.get(ref) is None:
                 self.index.add(held, place)
             self.packed.doubted.add(place.segment)
             return
-        await self.packed.mark(place, ref, REMOVED)
+        await self.packed.erase(place, ref, gate.permit(DuplicatePiece(ref, kept.ref)))
 
     # ---- writing --------------------------------------------------------------------------------
 
@@ -244,15 +249,18 @@ class ChunkStore:
         """Remove the new replicas that came after the order to delete their files.  Raises DFSError."""
         kept = list(stored)
         for at, held in enumerate(stored):
-            if isinstance(held, HeldReplica) and self.ended.covers(held.file_id, held.generation):
-                await self.delete(ChunkRef(held.file_id, held.index, held.generation))
-                kept[at] = UploadGone("the file was deleted while this chunk was on its way")
+            if isinstance(held, HeldReplica) and (order := self.ended.order_for(held.file_id, held.generation)):
+                with suppress(Forbidden):  # the writer may be of another branch, so its leader decides
+                    await self.delete(ChunkRef(held.file_id, held.index, held.generation), order)
+                    kept[at] = UploadGone("the file was deleted while this chunk was on its way")
         return kept
 
-    async def trim(self, ref: ChunkRef, number: int, reason: str) -> int:
+    async def trim(self, ref: ChunkRef, number: int, reason: str, order: Order | None = None) -> int:
         """
         Durably quarantine the replica with this number, and return the change number of its removal.  A replica of
         another number stays, and one that is not there is gone already.  Raises Forbidden, NoSpace, DiskFailed.
+
+        :param order: a leader's, which begins the replica's way to its erasure.  None if it is to be served again.
         """
         async with self.locks.hold(ref):
             self.disk.check_writable()
@@ -263,8 +271,10 @@ class ChunkStore:
             if place is not None:
                 await self.packed.check_room()
             taken = await self.numbers.take()
-            self.index.remove(ref)
             try:
+                if order is not None:
+                    gate.permit(self.witness.proof(order))
+                self.index.remove(ref)
                 if there is not None:
                     with self.saved.changing(place.segment if place else ref):
                         await self.damage.set_aside(ref, place, there.length, reason)
@@ -276,10 +286,10 @@ class ChunkStore:
                 self.numbers.settle(taken)
             return taken
 
-    async def delete(self, ref: ChunkRef, only: int | None = None) -> int:
+    async def delete(self, ref: ChunkRef, order: Order, only: int | None = None) -> int:
         """
         Delete a replica durably, and return the change number of its removal.  A replica that is not there is removed
-        already.
+        already.  Raises Forbidden if the gate refuses the order.
 
         :param only: the number that the replica must have.  Raises Forbidden if it has another.
         """
@@ -289,14 +299,16 @@ class ChunkStore:
                 raise Forbidden(f"{self.disk.node} made this replica anew since the order was given")
             number = await self.numbers.take()
             there, place = self.index.get(ref), self.index.place(ref)
-            self.index.remove(ref)
             try:
+                permit = gate.permit(self.witness.proof(order))
+                self.index.remove(ref)
                 if place is not None:
-                    await self.packed.mark(place, ref, REMOVED)
+                    await self.packed.erase(place, ref, permit)
                 else:
                     with self.saved.changing(ref) as marker:
                         await self.saved.before_removal(marker)
-                        await self.disk.with_files(remove, ref, self._rules.durable)
+                        path = self.disk.layout.path(ref)
+                        await self.disk.run(erase_file, self.disk.files, path, permit, self._rules.durable)
             except BaseException:
                 if there is not None:
                     self.index.add(there, place)

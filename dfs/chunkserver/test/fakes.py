@@ -22,7 +22,9 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.keys import DiskKeys
 from dfs.disk.marks import Marks
+from dfs.erasing.proofs import Cause, Order
 from dfs.protocol.interfaces import Block
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import ILane, IThreads, Runtime
@@ -30,6 +32,7 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 CLUSTER = bytes(range(16))
 REF = ChunkRef(FileId(7), 3, Generation(11))
+ENDED = Order(Cause.FILE_ENDED, Lineage())
 
 
 def keeping(length):

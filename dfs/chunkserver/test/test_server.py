@@ -14,7 +14,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.server import DRAIN, ChunkServer
 from dfs.chunkserver.store import saved
 from dfs.chunkserver.store.gathering import QUIET
-from dfs.chunkserver.test.fakes import blocks_of, content_of, held_by, sha256_of
+from dfs.chunkserver.test.fakes import ENDED, blocks_of, content_of, held_by, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.chunkserver.transfer.send import copy_request
 from dfs.protocol import messages as m
@@ -222,7 +222,7 @@ class JobTests(SynchronousTestCase):
         """What was not found was not there as of a number: a replica of a later number is not meant (S06)."""
         store = self.cluster.servers[1].store
         assert store is not None
-        self.cluster.world.run_until(Deferred.fromCoroutine(store.delete(chunk(1))))
+        self.cluster.world.run_until(Deferred.fromCoroutine(store.delete(chunk(1), ENDED)))
         absent = self.order(m.JobKind.VERIFY)
         self.assertEqual((absent.code, absent.number), (ReplicaNotFound.code, store.numbers.as_of))
         self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
@@ -15,6 +16,7 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.errors import DFSError, UnknownRequest
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection, Identity, IPut, IService
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.security.keys import NOWHERE, KeyRing, Spread
 from dfs.protocol.values import (
     ChunkRef,
@@ -51,6 +53,8 @@ class FakeMeta:
         self.outcome = m.CommitOutcome.COMMITTED
         self.leads = True
         self.term = 1
+        self.position: Lineage | None = None
+        self.is_forked = False
         self.refusal: DFSError | None = None  # of registrations
 
     def connected(self, connection: IConnection) -> None:
@@ -88,7 +92,8 @@ class FakeMeta:
             self.jobs = [job for job in self.jobs if job.job not in [one.job for one in beat.results]]
         jobs = tuple(self.jobs) if beat.node == 1 and self.leads else ()
         unprotected = m.Protection(False, (), 0, 0)
-        return m.HeartbeatAnswer(self.leads, self.term, NOW_MS, False, False, jobs, protection=unprotected)
+        answer = m.HeartbeatAnswer(self.leads, self.term, NOW_MS, False, False, jobs, protection=unprotected)
+        return evolve(answer, position=self.position, is_forked=self.is_forked)
 
     def put_opened(self, connection: Any, request: object, stream: Any) -> tuple[IBlockSink, Deferred[object]]:
         raise UnknownRequest("not here")

@@ -25,14 +25,17 @@ from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader, segment_reader, segment_scan, segment_writer
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import PAGE, REMOVED, Place, RecordHead
+from dfs.chunkserver.files.segment_format import PAGE, Place, RecordHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.packed import Usage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.rounds import Rounds
-from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk
+from dfs.erasing import gate
+from dfs.erasing.gate import ErasurePermit
+from dfs.erasing.proofs import DuplicatePiece, EmptySegment
+from dfs.erasing.unlink import erase_file
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
 from dfs.runtime.interfaces import Runtime
@@ -218,8 +221,8 @@ class Compactor:
             for failure in (outcome for ok, outcome in outcomes if not ok):
                 failure.raiseException()
         left = await self._scan(number) if found.replicas else found
-        if left.whole and not left.replicas:
-            await store.disk.with_files(remove_segment, number)
+        if permit := gate.try_permit(EmptySegment(left.whole, len(left.replicas))):
+            await store.disk.with_files(remove_segment, number, permit)
             del packing.usage[number]
             self.removed += 1
         else:  # something in it is bad or kept: not before the next start
@@ -260,13 +263,13 @@ class Compactor:
             place: Place = await packing.groups.add(Record(head.held, body))
             packing.grown(place, len(body))
             try:
-                await store.disk.with_files(reader.verify, ref, place)
-            except DFSError:
-                await packing.mark(place, ref, REMOVED)  # else it would come back after the other one's removal
+                moved: Footer = await store.disk.with_files(reader.verify, ref, place)
+            except DFSError:  # the new record goes, or it would come back after the removal of the old one
+                await packing.erase(place, ref, gate.permit(DuplicatePiece(ref, kept=head.ref)))
                 raise
             store.index.add(head.held, place)
             self.moved += 1
-            await packing.mark(head.place, ref, REMOVED)
+            await packing.erase(head.place, ref, gate.permit(DuplicatePiece(ref, moved.ref)))
             return ""
 
     async def _mark_moved(self, head: RecordHead) -> None:
@@ -283,7 +286,7 @@ class Compactor:
             _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
         if footer.sha256 == head.held.sha256:
-            await store.packed.mark(head.place, ref, REMOVED)
+            await store.packed.erase(head.place, ref, gate.permit(DuplicatePiece(ref, footer.ref)))
 
 
 def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place) -> bytes:
@@ -297,11 +300,7 @@ def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place) -> bytes
         record.close()
 
 
-def remove_segment(disk: IDisk, layout: Layout, number: int) -> None:
+def remove_segment(disk: IDisk, layout: Layout, number: int, permit: ErasurePermit) -> None:
     """Unlink a segment, durably; blocking.  Raises DiskError."""
     segment_writer.forget_summary(disk, layout, number)
-    try:
-        disk.unlink(layout.segment(segment_writer.name_of(number)))
-    except NotFound:
-        pass  # whoever removed it may have died before the sync
-    disk.sync_folder(layout.segments)
+    erase_file(disk, layout.segment(segment_writer.name_of(number)), permit)

@@ -7,6 +7,9 @@ only when metadata says that the chunk has its full replication elsewhere, or th
 without asking only where the very same replica is listed here, and was just verified.  What metadata does not know is
 never deleted, unless metadata itself had it trimmed.  Neither is what nobody can name.
 
+The replicas of an unfinished upload are set aside because a lost history may have committed it.  When a fork shows that
+there is such a history, they are served again without asking, so that whichever branch the owner chooses finds them.
+
 On a disk that is short of space the time of the entries is over early, the oldest first.  All other rules stay.
 
 A replica is admitted by a copy within the disk, under a new number: an inventory that was made while it was away proves
@@ -30,6 +33,10 @@ from dfs.chunkserver.files.quarantine import Entry
 from dfs.chunkserver.files.reader import READ, ChunkReader
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.rounds import Rounds
+from dfs.erasing import gate
+from dfs.erasing.gate import ErasurePermit
+from dfs.erasing.proofs import Cause, DuplicatePiece, Order
+from dfs.erasing.unlink import erase_file
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, RemovalKind, SetAside
@@ -50,7 +57,10 @@ BATCH = 64
 MOST_FAILURES = 8
 """After so many replicas in a row that the disk still cannot read, the others wait for the next round."""
 
-TRIMMED = frozenset(kind.name.lower() for kind in RemovalKind)
+UNFINISHED = "unfinished"
+"""The reason of garbage that is in doubt (dfs.protocol.messages.Job)."""
+
+TRIMMED = frozenset((UNFINISHED, *(kind.name.lower() for kind in RemovalKind)))
 """Reasons of replicas that were whole when they were set aside."""
 
 AHEAD_MS = 60_000
@@ -103,11 +113,35 @@ class QuarantineReview:
         if not now_ms:
             return
         await self._stamp(now_ms)
+        if self._store.witness.is_forked:
+            await self._return_unfinished()
         while taken := await self._take_up():  # nobody else may have these chunks: they do not wait for their turn
             await self._judge(taken, now_ms)
         while due := self._due(now_ms):
             await self._judge(due, now_ms)
             now_ms = self._store.quarantine.time_ms() or now_ms  # else what expires meanwhile is due again and again
+
+    def review_unfinished(self) -> None:
+        """Look at the replicas of unfinished uploads now, because a fork has opened or another branch may lead."""
+        if self._unfinished():
+            self._rounds.extra(self._review_unfinished)
+
+    def _unfinished(self) -> list[tuple[Entry, ChunkRef]]:
+        entries = self._store.quarantine.all()
+        return [(entry, entry.ref) for entry in entries if entry.reason == UNFINISHED and entry.ref]
+
+    async def _review_unfinished(self) -> None:
+        waiting = [] if self._store.witness.is_forked else self._unfinished()
+        for start in range(0, len(waiting), BATCH):
+            await self._judge(waiting[start : start + BATCH], self._store.quarantine.time_ms())
+        if self._store.witness.is_forked:
+            await self._return_unfinished()
+
+    async def _return_unfinished(self) -> None:
+        for entry, ref in self._unfinished():
+            if not self._rounds.stopped and self._store.index.get(ref) is None:
+                offer = await self._offer(entry, ref, expired=False)
+                await self._tried(entry, self._admit_if_whole(entry, ref, offer))
 
     @property
     def is_freeing(self) -> bool:
@@ -148,9 +182,10 @@ class QuarantineReview:
                 continue
             asked.append((entry, ref, await self._offer(entry, ref, expired)))
         if asked and not self._rounds.stopped:
+            order = Order(Cause.QUARANTINE_OVER, self._store.witness.served)
             verdicts = await self._ask(tuple(offer for _, _, offer in asked))
             for (entry, ref, offer), verdict in zip(asked, verdicts, strict=True):
-                await self._tried(entry, self._obey(entry, ref, offer, verdict))
+                await self._tried(entry, self._obey(entry, ref, offer, verdict, order))
 
     async def _tried(self, entry: Entry, step: Awaitable[None]) -> None:
         """An error of one entry (no room for a copy, an unreadable sector) does not stop the others."""
@@ -246,41 +281,49 @@ class QuarantineReview:
         except DFSError:
             return None
 
-    async def _obey(self, entry: Entry, ref: ChunkRef, offer: SetAside, verdict: QuarantineVerdict) -> None:
+    async def _obey(
+        self, entry: Entry, ref: ChunkRef, offer: SetAside, verdict: QuarantineVerdict, order: Order
+    ) -> None:
         if self._rounds.stopped or entry not in self._store.quarantine:
             return
-        if verdict is QuarantineVerdict.ADMIT and offer.whole:
+        if verdict is QuarantineVerdict.ADMIT:
+            await self._admit_if_whole(entry, ref, offer)
+        elif verdict is QuarantineVerdict.DELETE and offer.expired:
+            await self._erase(entry, self._permit(order))
+            _log.info("{node} has deleted {name} from the quarantine", node=self._node, name=entry.name)
+
+    async def _admit_if_whole(self, entry: Entry, ref: ChunkRef, offer: SetAside) -> None:
+        if offer.whole:
             self._admitted(await self.admit(entry, ref, offer.sha256))
             self._store.damage.served_again(entry.reason)
-        elif verdict is QuarantineVerdict.DELETE and offer.expired:
-            _log.info(
-                "{node} deletes {name} from the quarantine: it is not needed any more", node=self._node, name=entry.name
-            )
-            await self.remove(entry)
 
     async def _drop_duplicate(self, entry: Entry, ref: ChunkRef) -> None:
         """Delete a quarantined replica, if this server has an intact one of the same generation."""
         try:
-            await self._store.verify(ref)
+            kept = await self._store.verify(ref)
         except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
             return  # told by the store
-        await self.remove(entry)
+        await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
 
     def _path(self, entry: Entry) -> str:
         return f"{self._store.disk.layout.quarantine}/{entry.name}"
 
-    # ---- what orders ask
+    def _permit(self, order: Order) -> ErasurePermit:
+        """Raises Forbidden unless the order may be obeyed now."""
+        return gate.permit(self._store.witness.proof(order))
 
-    async def remove(self, entry: Entry) -> None:
+    async def _erase(self, entry: Entry, permit: ErasurePermit) -> None:
         """Delete the file for good.  Raises DFSError."""
-        store = self._store
-        store.disk.check_writable()
-        await store.disk.with_files(quarantine.remove, entry)
+        disk = self._store.disk
+        disk.check_writable()
+        await disk.run(erase_file, disk.files, self._path(entry), permit)
         self._forget(entry)
 
     def _forget(self, entry: Entry) -> None:
         self._store.quarantine.discard(entry)
         self._staying.discard(entry)
+
+    # ---- what orders ask
 
     async def admit(self, entry: Entry, ref: ChunkRef, sha256: bytes) -> HeldReplica:
         """
@@ -295,9 +338,9 @@ class QuarantineReview:
             await store.disk.run(reader.close)
             raise
         await store.disk.run(reader.close)
-        await store.verify(ref)  # read back: no healthy byte goes before its replacement is proven
+        kept = await store.verify(ref)  # read back: no healthy byte goes before its replacement is proven
         _log.info("{node} serves {ref} again", node=self._node, ref=ref)
-        await self.remove(entry)
+        await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
         return held
 
     async def _copy(self, reader: ChunkReader, ref: ChunkRef, sha256: bytes) -> HeldReplica:
@@ -326,13 +369,18 @@ class QuarantineReview:
                 return await self.admit(entry, ref, sha256)
         raise ReplicaNotFound(f"{self._node} has no intact replica to restore", nodes=(self._node,))
 
-    async def garbage(self, file_id: FileId, index: int, bound: Generation) -> None:
+    async def garbage(
+        self, file_id: FileId, index: int, bound: Generation, order: Order, keeps_whole: bool = False
+    ) -> None:
         """The file has ended: what is set aside of its chunk goes, or was left where it is, generations of ``bound``'s
-        history up to it."""
+        history up to it.  Raises DFSError.
+
+        :param keeps_whole: what was whole when it was set aside stays until its time is over.
+        """
         for generation, entry in self._store.quarantine.of_chunk(self._store.disk.layout.cluster, file_id, index):
-            if may_delete(bound, generation):
-                await self.remove(entry)
+            if may_delete(bound, generation) and not (keeps_whole and entry.reason in TRIMMED):
+                await self._erase(entry, self._permit(order))
         for ref in self._store.unreadable.of_chunk(file_id, index):
             if may_delete(bound, ref.generation):
-                await self._store.delete(ref)
-        await self._store.packed.forget_unreadable(file_id, index, bound)
+                await self._store.delete(ref, order)
+        await self._store.packed.forget_unreadable(file_id, index, bound, partial(self._permit, order))

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.limits import ERASING_LEVEL, FAST_SHARDS_LEVEL, MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
@@ -106,7 +106,11 @@ class Job:
     names aside, and delete it when its time in quarantine is over.  RESTORE: serve the replica that was trimmed again,
     from the quarantine or from where it still is, under a new number, if its bytes are those of ``sha256``.
     RECODE: get the chunk from the sources, compare it with ``sha256``, and write the outputs; without outputs, prove
-    that all sources are sound (dfs.chunkserver.jobs.recode)."""
+    that all sources are sound (dfs.chunkserver.jobs.recode).
+
+    :ivar is_in_doubt: the garbage of a DELETE is of an upload that an earlier leader left unfinished.  A history that
+        was lost since may have committed it, so it goes to the quarantine.
+    """
 
     job: U64
     kind: JobKind
@@ -119,6 +123,7 @@ class Job:
     grant: Grant | None
     removal: Removal | None = None
     recode: Annotated[Recode | None, Since(5)] = None
+    is_in_doubt: Annotated[bool, Since(ERASING_LEVEL)] = False
 
 
 @record
@@ -223,6 +228,7 @@ class HeartbeatAnswer:
     protection: Annotated[Protection | None, Since(4)] = None
     tables: Annotated[U64, Since(6)] = 0
     position: Annotated[Lineage | None, Since(7)] = None  # of the leader's lineage
+    is_forked: Annotated[bool, Since(ERASING_LEVEL)] = False  # the leader has an open fork
 
 
 @record

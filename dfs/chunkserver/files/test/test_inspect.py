@@ -10,7 +10,7 @@ from dfs.chunkserver.files.inspect import FoundReplica, inspect_folder, layout_o
 from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE
 from dfs.chunkserver.files.segment_writer import body_of
 from dfs.chunkserver.files.writer import WriteRules
-from dfs.chunkserver.test.fakes import CLUSTER, keeping
+from dfs.chunkserver.test.fakes import CLUSTER, ENDED, keeping
 from dfs.chunkserver.test.packed import ROOT, PackedCase, bytes_of, ref, small
 from dfs.disk.errors import NotFound
 from dfs.protocol.values import chunk_id
@@ -71,7 +71,7 @@ class LookTests(LookingCase):
             head, place=segment_format.Place(1, end), group=end, held=small(6).held(9), body=len(body), nonce=nonce
         )
         segment.pwrite([segment_format.encode_head(evolve(torn, nonce=head.nonce)), bytes(len(body))], end)
-        self.run_now(self.store.delete(ref(3)))
+        self.run_now(self.store.delete(ref(3), ENDED))
         found = {(each.path, each.offset): each.problem.partition(":")[0] for each in self.look()}
         self.assertEqual(found, {
             (path, 0): "unfinished",

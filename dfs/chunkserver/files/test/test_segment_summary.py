@@ -16,7 +16,7 @@ from dfs.chunkserver.files.segment_format import PAGE, REPLICA, Place, RecordHea
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import Work
 from dfs.chunkserver.store.test.test_crash import DyingThreads
-from dfs.chunkserver.test.fakes import fake_runtime
+from dfs.chunkserver.test.fakes import ENDED, fake_runtime
 from dfs.chunkserver.test.packed import PackedCase, open_packed, ref
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskFull
@@ -84,7 +84,7 @@ class SummaryTests(PackedCase):
         self.assertEqual(self.unscanned(), [1, 2, 3])
         self.assertEqual(self.store.index.page(b"", 10)[0], before)
         self.assertTrue(all(self.holds(file_id) for file_id in (1, 2, 3)))
-        self.run_now(self.store.delete(ref(2)))
+        self.run_now(self.store.delete(ref(2), ENDED))
         self.restart()
         self.assertEqual(self.held(), [1, 3])
 
@@ -97,7 +97,7 @@ class SummaryTests(PackedCase):
 
     def test_not_for_damage(self) -> None:
         """A segment with a bad place has no summary, so that every start tells of it."""
-        self.run_now(self.store.delete(ref(3)))
+        self.run_now(self.store.delete(ref(3), ENDED))
         self.disk.flip_bits(self.segment(), 2 * PAGE)
         for _ in range(2):
             self.restart()
@@ -116,7 +116,7 @@ class SummaryTests(PackedCase):
 
     def test_full_disk(self) -> None:
         """Without room for a summary a start goes on without one (S21)."""
-        self.run_now(self.store.delete(ref(3)))
+        self.run_now(self.store.delete(ref(3), ENDED))
         self.disk.inject("pwrite", self.layout.summary(1), DiskFull, 28, count=None)
         self.restart()
         self.assertEqual(self.held(), [1, 2])
@@ -137,7 +137,7 @@ class SummaryTests(PackedCase):
                 self.assertTrue(self.disk.exists(self.layout.summary(1)))
                 self.store.numbers.settle(self.run_now(self.store.numbers.take()))  # numbers are reserved
                 self.disk.crash_at(count)
-                deleted = Deferred.fromCoroutine(self.store.delete(ref(2)))
+                deleted = Deferred.fromCoroutine(self.store.delete(ref(2), ENDED))
                 answered = bool(deleted.called)
                 self.disk.crash(Random(100 * count + seed))
                 self.store = self.start()
@@ -155,7 +155,7 @@ class SummaryTests(PackedCase):
     def marked_meanwhile(self, late: bool) -> None:
         """Replica 3 is deleted just after the segment was read for its summary; ``late``: the reactor hears of it after
         what it hears of the reading."""
-        self.run_now(self.store.delete(ref(2)))
+        self.run_now(self.store.delete(ref(2), ENDED))
         groups, scan, told = self.store.packed.groups, segment_scan.scan, list[Callable[[], object]]()
         add = groups.add
 
@@ -167,7 +167,7 @@ class SummaryTests(PackedCase):
         def scanned(*arguments: Any) -> SegmentContent:
             found = scan(*arguments)
             patch = self.patch(groups, "add", add_late if late else add)
-            task = Deferred.fromCoroutine(self.store.delete(ref(3)))
+            task = Deferred.fromCoroutine(self.store.delete(ref(3), ENDED))
             self.assertEqual(task.called, not late)
             patch.restore()
             return found
@@ -194,7 +194,7 @@ class SummaryTests(PackedCase):
         compactor = Compactor(fake_runtime(clock), self.store, interval=1.0)
         compactor.start()
         self.addCleanup(lambda: self.run_now(compactor.stop()))
-        self.run_now(self.store.delete(ref(3)))
+        self.run_now(self.store.delete(ref(3), ENDED))
         self.assertFalse(self.disk.exists(self.layout.summary(1)))
         clock.advance(1.0)
         self.assertTrue(self.disk.exists(self.layout.summary(1)))

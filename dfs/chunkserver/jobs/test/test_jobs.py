@@ -13,6 +13,7 @@ from dfs.chunkserver.clock import MAX_FREE_RUN_MS, ClusterClock
 from dfs.chunkserver.jobs.jobs import MOST_HANGING, MOST_JOBS, VERIFY_PATIENCE, JobQueue
 from dfs.metaserver.leader.grants import VALID_MS
 from dfs.protocol.errors import DeadlinePassed, InternalError, NoSpace
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Job, JobKind, JobResult
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import FileId, Generation, GrantKind, NodeNumber
@@ -32,7 +33,7 @@ class JobsTests(SynchronousTestCase):
     def beat(self) -> None:
         self.beats += 1
 
-    async def perform(self, job: Job) -> Sequence[JobResult]:
+    async def perform(self, job: Job, issuer: Lineage) -> Sequence[JobResult]:
         going: Deferred[None] = Deferred()
         self.began.append((job, going))
         await going
@@ -43,7 +44,7 @@ class JobsTests(SynchronousTestCase):
 
     def test_few_at_once(self) -> None:
         """No more run at once than allowed; the next begins when one ends, and a beat is due."""
-        self.jobs.accept([job(number) for number in range(4)])
+        self.jobs.accept([job(number) for number in range(4)], Lineage())
         self.assertEqual(self.numbers(), [0, 1])
         self.assertEqual(sorted(self.jobs.running), [0, 1, 2, 3])
         self.began[0][1].callback(None)
@@ -53,7 +54,7 @@ class JobsTests(SynchronousTestCase):
 
     def test_sent(self) -> None:
         """A copy that only waits for its target makes way for the next job, and its end frees no second place."""
-        self.jobs.accept([job(number) for number in range(5)])
+        self.jobs.accept([job(number) for number in range(5)], Lineage())
         self.jobs.sent(job(0))
         self.assertEqual((self.numbers(), self.jobs.results(10)), ([0, 1, 2], ()))
         self.began[0][1].callback(None)
@@ -62,7 +63,7 @@ class JobsTests(SynchronousTestCase):
     def test_hanging_jobs(self) -> None:
         """S12, S23: a job that hangs is reported as failed in time and its place goes to the next; with too many that
         hang none begins; one that ends after all makes room and is not reported again."""
-        self.jobs.accept([job(number, number) for number in range(12)])
+        self.jobs.accept([job(number, number) for number in range(12)], Lineage())
         for _ in range(4):
             self.clock.advance(VERIFY_PATIENCE)
         count = MOST_HANGING + 1  # the last two began when one of them was still allowed
@@ -71,7 +72,7 @@ class JobsTests(SynchronousTestCase):
         results = self.jobs.results(10)
         self.assertEqual([(one.job, one.code) for one in results], [(n, DeadlinePassed.code) for n in range(count)])
         self.jobs.taken(results)
-        self.jobs.accept([job(1, 1)])
+        self.jobs.accept([job(1, 1)], Lineage())
         self.assertNotIn(1, self.jobs.running)
         self.began[2][1].callback(None)
         self.began[3][1].callback(None)
@@ -85,38 +86,38 @@ class JobsTests(SynchronousTestCase):
     def test_nothing_to_report(self) -> None:
         """A job that ended without a result is reported as failed: what nobody takes would stay for ever (S12)."""
 
-        async def perform(job: Job) -> Sequence[JobResult]:
+        async def perform(job: Job, issuer: Lineage) -> Sequence[JobResult]:
             return []
 
         jobs = JobQueue(self.clock, perform, 2, self.beat)
-        jobs.accept([job(1)])
+        jobs.accept([job(1)], Lineage())
         (result,) = jobs.results(10)
         self.assertEqual((result.job, result.code), (1, InternalError.code))
         jobs.taken([result])
-        jobs.accept([job(1)])
+        jobs.accept([job(1)], Lineage())
         self.assertEqual(len(jobs.results(10)), 1)
 
     def test_duplicates(self) -> None:
         """An order given again is not done again while it is queued, running or unreported; the same number for
         another chunk is another order, and once reported the number is free (S12)."""
-        self.jobs.accept([job(1)])
-        self.jobs.accept([job(1), job(1, index=7)])
+        self.jobs.accept([job(1)], Lineage())
+        self.jobs.accept([job(1), job(1, index=7)], Lineage())
         self.assertEqual(len(self.began), 2)
         self.began[0][1].callback(None)
-        self.jobs.accept([job(1)])
+        self.jobs.accept([job(1)], Lineage())
         self.assertEqual(len(self.began), 2)
         self.jobs.taken(self.jobs.results(10))
-        self.jobs.accept([job(1)])
+        self.jobs.accept([job(1)], Lineage())
         self.assertEqual(len(self.began), 3)
 
     def test_bound(self) -> None:
         """More orders than the table holds are left for later."""
-        self.jobs.accept([job(number) for number in range(MOST_JOBS + 50)])
+        self.jobs.accept([job(number) for number in range(MOST_JOBS + 50)], Lineage())
         self.assertEqual(len(self.jobs.running), MOST_JOBS)
 
     def test_failures_are_results(self) -> None:
         """A job that raises is reported with its code, a defect too, and the next one runs (S12)."""
-        self.jobs.accept([job(1), job(2), job(3)])
+        self.jobs.accept([job(1), job(2), job(3)], Lineage())
         self.began[0][1].errback(NoSpace("full"))
         self.began[1][1].errback(ValueError("a defect"))
         self.began[2][1].callback(None)
@@ -126,7 +127,7 @@ class JobsTests(SynchronousTestCase):
 
     def test_result_of_another_chunk_is_kept(self) -> None:
         """Only what was taken is forgotten."""
-        self.jobs.accept([job(1)])
+        self.jobs.accept([job(1)], Lineage())
         self.began[0][1].callback(None)
         (result,) = self.jobs.results(10)
         self.jobs.taken([evolve(result, index=9)])

@@ -5,22 +5,27 @@ from __future__ import annotations
 from typing import Any
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.test.fakes import content_of, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
+from dfs.erasing.rule import Verdict
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Forbidden, ReplicaCorrupt
+from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Removal, RemovalKind, Survivor
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import HISTORY_SHIFT, ChunkRef, Generation, GrantKind, NodeNumber
 
 CONTENT = content_of(200_000)
+ONE, OTHER = (Lineage((Run(1, 1), Run(number, 5, 2)), 0, 3) for number in (2, 3))
 
 
-class RemovingTests(SynchronousTestCase):
+class OrderCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.cluster = Cluster(2)
         self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)
@@ -67,6 +72,8 @@ class RemovingTests(SynchronousTestCase):
         self.cluster.world.run_until(lambda: len(self.cluster.meta.results) > before)
         return self.cluster.meta.results[-1]
 
+
+class RemovingTests(OrderCase):
     def test_trim(self) -> None:
         """S16: a surplus replica goes to the quarantine on an order that names the survivors; again is success."""
         removal = self.removal()
@@ -197,6 +204,91 @@ class RemovingTests(SynchronousTestCase):
         self.assertIsNone(target.index.get(chunk(1)))
         self.assertEqual([one.reason for one in target.quarantine.all()], ["corrupt"])
         self.flushLoggedErrors()
+
+
+class ForkTests(OrderCase):
+    """The folder has served branch ONE, and then hears a leader of branch OTHER."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.hear(ONE)
+
+    def hear(self, position: Lineage, is_forked: bool = False) -> None:
+        self.cluster.meta.position = position
+        self.cluster.meta.is_forked = is_forked
+        self.cluster.world.run(3.0)
+
+    def order_delete(self, is_in_doubt: bool = False) -> None:
+        self.jobs += 1
+        grant = self.cluster.grant(chunk(1), GrantKind.DELETE)
+        job = m.Job(self.jobs, m.JobKind.DELETE, *_fields(chunk(1)), 0, bytes(32), (), grant, is_in_doubt=is_in_doubt)
+        self.cluster.meta.jobs.append(job)
+        self.cluster.world.run(3.0)
+
+    def refusal(self) -> str:
+        self.assertTrue(self.cluster.holds(1, chunk(1)))
+        return self.cluster.meta.results[-1].message
+
+    def test_no_order_is_obeyed(self) -> None:
+        """S85: while the leader has an open fork nothing is deleted or trimmed, although it orders that."""
+        self.hear(OTHER, is_forked=True)
+        self.order_delete()
+        self.assertIn(Verdict.PIECE_KEPT_IN_FORK.value, self.refusal())
+        for kind in (RemovalKind.SURPLUS, RemovalKind.RECODED):
+            self.order(m.JobKind.TRIM, self.removal(kind=kind))
+            self.assertIn(Verdict.PIECE_KEPT_IN_FORK.value, self.refusal())
+
+    def test_position_outlives_its_registration(self) -> None:
+        """S85: a leader that is put back once more, and so forgets the fork, is shown the lost branch again."""
+        self.hear(OTHER, is_forked=True)
+        self.cluster.meta.heard.clear()
+        self.cluster.world.run_until(self.cluster.servers[1].stopService())
+        self.cluster.start(1)
+        self.cluster.world.run(3.0)
+        shown = [each.position for each in self.cluster.meta.heard if isinstance(each, m.Register)]
+        self.assertEqual((shown, self.store.witness.positions), ([ONE], (ONE, OTHER)))
+
+    def test_fork_ends(self) -> None:
+        """S85: once the owner has chosen, orders are obeyed again, although the other branch had higher terms."""
+        self.cluster.meta.term = 9
+        self.hear(ONE)
+        self.cluster.meta.term = 1
+        self.hear(OTHER, is_forked=True)
+        self.hear(OTHER)
+        self.assertEqual(self.order(m.JobKind.TRIM, self.removal()).code, 0)
+        self.assertEqual(self.store.witness.positions, (OTHER,))
+
+    def test_order_waits(self) -> None:
+        """S85: an order that was accepted before the owner chose against its branch is not obeyed afterwards."""
+        is_released: Deferred[None] = Deferred()
+
+        async def hold_the_replica() -> None:
+            async with self.store.locks.hold(chunk(1)):
+                await is_released
+
+        holding = Deferred.fromCoroutine(hold_the_replica())
+        self.order_delete()
+        self.hear(OTHER)
+        is_released.callback(None)
+        self.successResultOf(holding)
+        self.cluster.world.run_until(lambda: bool(self.cluster.meta.results))
+        self.assertIn(Verdict.PIECE_KEPT_FROM_OTHER_ISSUER.value, self.refusal())
+
+    def test_in_doubt(self) -> None:
+        """S85: garbage in doubt goes to the quarantine, stays there if the order is repeated, and is served again when
+        a fork opens."""
+        for _ in range(2):
+            self.order_delete(is_in_doubt=True)
+            self.assertFalse(self.cluster.holds(1, chunk(1)))
+            self.assertEqual([each.reason for each in self.store.quarantine.all()], ["unfinished"])
+        self.hear(OTHER, is_forked=True)
+        self.assertEqual((self.cluster.holds(1, chunk(1)), len(self.store.quarantine)), (True, 0))
+
+    def test_in_doubt_on_a_full_disk(self) -> None:
+        """S21: a disk that is short of space gets the room of such garbage back at once."""
+        self.patch(StoreDisk, "is_short", True)
+        self.order_delete(is_in_doubt=True)
+        self.assertEqual((self.cluster.holds(1, chunk(1)), len(self.store.quarantine)), (False, 0))
 
 
 def _fields(ref: ChunkRef) -> tuple[Any, int, Any]:

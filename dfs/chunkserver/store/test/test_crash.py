@@ -17,6 +17,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.test.fakes import (
     CLUSTER,
+    ENDED,
     REF,
     RULES,
     InlineThreads,
@@ -157,7 +158,7 @@ class CrashTests(SynchronousTestCase):
     def test_every_step_of_a_delete(self) -> None:
         """A power cut at any operation of a delete leaves the chunk whole or absent, absent if it was answered."""
         for count in range(1, MOST):
-            store, answered, died = self.cut(count, lambda store: store.delete(OTHER))
+            store, answered, died = self.cut(count, lambda store: store.delete(OTHER, ENDED))
             self.assertFalse(self.whole(store, OTHER) and answered, count)
             if not died:
                 break
@@ -221,7 +222,7 @@ class CrashTests(SynchronousTestCase):
         for count in range(1, MOST):
 
             async def remove(store: ChunkStore) -> object:
-                await keeper_of(store).garbage(OTHER.file_id, OTHER.index, OTHER.generation)
+                await keeper_of(store).garbage(OTHER.file_id, OTHER.index, OTHER.generation, ENDED)
                 return None
 
             store, answered, died = self.cut(count, remove, trimmed)
@@ -311,9 +312,9 @@ class KillThenCutTests(SynchronousTestCase):
         """A delete killed before its folder's sync, and answered when it is ordered again, does not come back with
         a power cut (S15)."""
         for seed in range(20):
-            disk = self.killed(lambda store: store.delete(OTHER), before=True)
+            disk = self.killed(lambda store: store.delete(OTHER, ENDED), before=True)
             unsynced = ChunkStore(fake_runtime(), disk, formatted(disk, ROOT), "chunk-1", RULES)  # open() would sync
-            self.successResultOf(Deferred.fromCoroutine(unsynced.delete(OTHER)))
+            self.successResultOf(Deferred.fromCoroutine(unsynced.delete(OTHER, ENDED)))
             disk.crash(Random(seed))
             self.assertIsNone(self.start(disk).index.get(OTHER), seed)
 

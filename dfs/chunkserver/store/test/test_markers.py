@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from dfs.chunkserver.files import numbers
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.store import index, saved
-from dfs.chunkserver.test.fakes import InlineThreads, fake_runtime, put
+from dfs.chunkserver.test.fakes import ENDED, InlineThreads, fake_runtime, put
 from dfs.chunkserver.test.packed import PACK, PackedCase, bytes_of, ref
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError, DiskFull
@@ -91,7 +91,7 @@ class MarkerTests(PackedCase):
         self.run_now(self.store.saved.save())
         self.put(15, length=FILE)
         for file_id in (1, 11):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.successResultOf(self.store.begin(ref(16), FILE, FILE).append([]))
         before = self.listed()
         wanted = [self.layout.path(ref(11)), self.layout.path(ref(15)), self.segment(1), self.segment(3)]
@@ -162,7 +162,7 @@ class MarkerTests(PackedCase):
         for stored."""
         fault = self.disk.inject("open", self.layout.changed, DiskFull, errno.ENOSPC, count=None)
         for file_id in (1, 11, 12):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.disk.recover(fault)
         self.restart()
         self.failureResultOf(Deferred.fromCoroutine(put(self.store, ref(12), bytes_of(12, FILE))), Busy)
@@ -215,7 +215,7 @@ class MarkerTests(PackedCase):
             elif listed is None:
                 await put(store, ref(file_id), bytes_of(file_id, FILE if file_id % 3 == 0 else 1000))
             elif chance.random() < 0.7:
-                await store.delete(listed.ref)
+                await store.delete(listed.ref, ENDED)
             else:
                 await store.trim(listed.ref, listed.number, "surplus")
             if file_id > 0:

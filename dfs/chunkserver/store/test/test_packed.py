@@ -16,7 +16,7 @@ from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.handles import SmallWriteHandle, WriteHandle
 from dfs.chunkserver.store.test.test_crash import keeper_of
-from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, held_by, keeping, put, sha256_of
+from dfs.chunkserver.test.fakes import ENDED, InlineThreads, blocks_of, held_by, keeping, put, sha256_of
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskFull, SyncFailed
 from dfs.protocol.errors import (
@@ -150,7 +150,7 @@ class StoreTests(PackedCase):
         self.assertIsInstance(self.successResultOf(self.store.put_small([small(4)]))[0], HeldReplica)
         self.assertEqual([self.holds(file_id) for file_id in (1, 2, 3, 4)], [True] * 4)
         self.assertIsNone(self.store.index.place(ref(3)))
-        self.run_now(self.store.delete(ref(1)))
+        self.run_now(self.store.delete(ref(1), ENDED))
         self.restart()
         self.assertEqual(self.held(), [2, 3, 4])
 
@@ -169,7 +169,7 @@ class StoreTests(PackedCase):
         S21)."""
         self.put(1, 2, 3)
         self.disk.capacity = self.disk.used
-        number = self.run_now(self.store.delete(ref(2)))
+        number = self.run_now(self.store.delete(ref(2), ENDED))
         self.assertEqual(self.store.numbers.as_of, number)
         self.failureResultOf(Deferred.fromCoroutine(self.store.open_reader(ref(2))), ReplicaNotFound)
         self.restart()

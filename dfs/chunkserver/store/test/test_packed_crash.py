@@ -17,7 +17,7 @@ from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.store import packed
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads, keeper_of
-from dfs.chunkserver.test.fakes import CLUSTER, encrypted_disk, put, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, ENDED, encrypted_disk, put, sha256_of
 from dfs.chunkserver.test.packed import ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskError
 from dfs.disk.preallocation import FILLER
@@ -35,7 +35,7 @@ async def put_one(store: ChunkStore) -> object:
 
 
 async def delete_nine(store: ChunkStore) -> object:
-    return await store.delete(ref(9))
+    return await store.delete(ref(9), ENDED)
 
 
 class PowerCutTests(PackedCase):

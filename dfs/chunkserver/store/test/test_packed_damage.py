@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.test.test_crash import keeper_of
-from dfs.chunkserver.test.fakes import held_by, sha256_of
+from dfs.chunkserver.test.fakes import ENDED, held_by, sha256_of
 from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref, small
 from dfs.chunkserver.upkeep.quarantine import MOST_FAILURES
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
@@ -102,7 +102,7 @@ class DamageTests(PackedCase):
         at = self.offset(1)
         fault = self.disk.inject("pread", self.segment(), count=None, area=(at + BODY, at + BODY + 1))
         self.failureResultOf(Deferred.fromCoroutine(self.store.verify(ref(1))), DiskFailed)
-        self.run_now(keeper_of(self.store).garbage(ref(1).file_id, 0, ref(1).generation))
+        self.run_now(keeper_of(self.store).garbage(ref(1).file_id, 0, ref(1).generation, ENDED))
         self.disk.recover(fault)
         self.restart()
         self.assertEqual((self.held(), self.store.packed.unreadable), ([2], {}))
@@ -114,7 +114,7 @@ class DamageTests(PackedCase):
         at = self.offset(1)
         self.disk.inject("pread", self.segment(), count=None, area=(at, at + 1))
         with self.store.packed.groups.together():
-            bad, good = [Deferred.fromCoroutine(self.store.delete(ref(file_id))) for file_id in (1, 2)]
+            bad, good = [Deferred.fromCoroutine(self.store.delete(ref(file_id), ENDED)) for file_id in (1, 2)]
         self.failureResultOf(bad, DiskFailed)
         self.successResultOf(good)
         self.assertEqual(self.held(), [1, 3])

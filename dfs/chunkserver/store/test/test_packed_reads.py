@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.errors import CorruptPiece, Unreadable
 from dfs.chunkserver.files.segment_format import PAGE
 from dfs.chunkserver.store.damage import Damage
-from dfs.chunkserver.test.fakes import InlineThreads, fake_runtime
+from dfs.chunkserver.test.fakes import ENDED, InlineThreads, fake_runtime
 from dfs.chunkserver.test.packed import PACK, PackedCase, bytes_of, ref, small
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError, DiskFull
@@ -89,7 +89,7 @@ class SmallReadTests(PackedCase):
         reading = self.get(2, 4)
         self.threads.held = False
         for file_id in (1, 3):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.assertEqual(self.run_now(Compactor(fake_runtime(), self.store).round()), 1)
         self.threads.release()
         self.assertEqual([told_apart(each) for each in self.successResultOf(reading)], [bytes_of(2), bytes_of(4)])

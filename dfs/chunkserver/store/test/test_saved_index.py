@@ -13,7 +13,7 @@ from dfs.chunkserver.files import numbers, startup
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store import index, saved
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import keeping, opened
+from dfs.chunkserver.test.fakes import ENDED, keeping, opened
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
@@ -40,7 +40,7 @@ class SavedIndexTests(StoreCase):
         self.successResultOf(Deferred.fromCoroutine(self.store.saved.save()))
 
     def delete(self, ref: ChunkRef) -> None:
-        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref)))
+        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref, ENDED)))
 
     def restart(self) -> None:
         """The new store lists what the former one did."""

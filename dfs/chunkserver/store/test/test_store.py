@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files.numbers import LEAP, SLOT, read_reserved
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import REF, blocks_of, content_of, keeping, put, sha256_of
+from dfs.chunkserver.test.fakes import ENDED, REF, blocks_of, content_of, keeping, put, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
@@ -201,7 +201,7 @@ class RestTests(StoreCase):
         another process have the folder (S19)."""
         self.successResultOf(self.store.disk.idle())
         self.threads.held = True
-        deleting = Deferred.fromCoroutine(self.store.delete(REF))
+        deleting = Deferred.fromCoroutine(self.store.delete(REF, ENDED))
         resting = self.store.disk.idle()
         for _ in ("its number", "the file"):
             self.assertNoResult(resting)
@@ -216,10 +216,10 @@ class DeleteTests(StoreCase):
         """A delete syncs the folder, gets a number above the add's, and succeeds again when all is gone (S15)."""
         added = self.put()
         self.disk.calls.clear()
-        number = self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF)))
+        number = self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF, ENDED)))
         self.assertGreater(number, added.number)
         self.assertEqual([call[0] for call in self.disk.calls], ["unlink", "sync_folder"])
-        self.assertGreater(self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF))), number)
+        self.assertGreater(self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF, ENDED))), number)
         self.assertEqual(len(self.reopened().index), 0)
 
     def test_on_a_full_disk(self) -> None:
@@ -228,14 +228,14 @@ class DeleteTests(StoreCase):
         full = DiskFull("/x", "no space", 28)
         self.store = self.reopened()
         self.disk.fail("rename", full)
-        self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF)))
+        self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF, ENDED)))
         self.assertEqual(self.left(), [])
 
     def test_failed_unlink_keeps_the_record(self) -> None:
         """A replica that could not be removed is still listed."""
         held = self.put()
         self.disk.fail("unlink", DiskError("/x", "input/output error", 5))
-        self.failureResultOf(Deferred.fromCoroutine(self.store.delete(REF)), DiskFailed)
+        self.failureResultOf(Deferred.fromCoroutine(self.store.delete(REF, ENDED)), DiskFailed)
         self.assertEqual(self.store.index.get(REF), held)
 
 
@@ -245,7 +245,7 @@ class NumberTests(StoreCase):
         highest = 0
         for _ in range(3):
             added = self.put().number
-            removed = self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF)))
+            removed = self.successResultOf(Deferred.fromCoroutine(self.store.delete(REF, ENDED)))
             self.assertLess(highest, added)
             self.assertLess(added, removed)
             highest = removed

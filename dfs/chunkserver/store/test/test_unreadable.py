@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.writer import ChunkWriter
 from dfs.chunkserver.store.damage import MOST_UNREADABLE
-from dfs.chunkserver.test.fakes import put
+from dfs.chunkserver.test.fakes import ENDED, put
 from dfs.chunkserver.test.storecase import CONTENT
 from dfs.chunkserver.upkeep.test.test_quarantine import ADMIT, KEEP, KeepingCase
 from dfs.disk.errors import DiskError
@@ -83,7 +83,7 @@ class UnreadTests(KeepingCase):
         """The same for what a start could not read."""
         self.is_torn = False
         for ref in REFS[3:]:
-            self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref)))
+            self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref, ENDED)))
         self.is_torn = True
         self.restart()
         self.assertEqual((len(self.store.index), len(self.store.unreadable.paths)), (0, 3))
@@ -104,7 +104,9 @@ class UnreadTests(KeepingCase):
         """An order to delete reaches what the disk did not read when it came, wherever it is (S15)."""
         self.miss_all()
         for ref in REFS:
-            self.successResultOf(Deferred.fromCoroutine(self.keeper.garbage(ref.file_id, ref.index, ref.generation)))
+            self.successResultOf(
+                Deferred.fromCoroutine(self.keeper.garbage(ref.file_id, ref.index, ref.generation, ENDED))
+            )
         self.assertEqual((self.left(LAST), self.files()), ([], []))
         self.is_torn = False
         self.age(80)

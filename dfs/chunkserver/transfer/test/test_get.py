@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.store.damage import SLOW, SPIN_UP
-from dfs.chunkserver.test.fakes import REF, content_of
+from dfs.chunkserver.test.fakes import ENDED, REF, content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.test.world import Cluster, chunk
 from dfs.chunkserver.transfer import get
@@ -159,7 +159,7 @@ class SlowDiskTests(SynchronousTestCase):
         assert store is not None and store.disk.watch is not None
         store.disk.watch.interval = 12 * 3600.0
         cluster.world.hosts["chunk-1"].disk.freeze()
-        Deferred.fromCoroutine(store.delete(chunk(1)))
+        Deferred.fromCoroutine(store.delete(chunk(1), ENDED))
         cluster.world.run(SLOW + 1.0)
         self.assertEqual(store.damage.trouble, "")
         cluster.world.run(SPIN_UP - SLOW)
@@ -173,7 +173,7 @@ class SlowDiskTests(SynchronousTestCase):
         disk.slowness = 60 / 0.0004
         store = cluster.servers[1].store
         assert store is not None
-        deleting = Deferred.fromCoroutine(store.delete(chunk(1)))
+        deleting = Deferred.fromCoroutine(store.delete(chunk(1), ENDED))
         cluster.world.run(SLOW + 5.0)
         told = [one.trouble for one in cluster.meta.heard if isinstance(one, m.ReportHealth)]
         self.assertIn("has not answered", told[-1])

@@ -11,7 +11,16 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import InlineThreads, content_of, fake_runtime, faulty, held_by, opened, sha256_of
+from dfs.chunkserver.test.fakes import (
+    ENDED,
+    InlineThreads,
+    content_of,
+    fake_runtime,
+    faulty,
+    held_by,
+    opened,
+    sha256_of,
+)
 from dfs.chunkserver.test.packed import PACK
 from dfs.chunkserver.test.streams import FakeIncoming, FakePool, FakePut
 from dfs.chunkserver.transfer.put import GRACE, PATIENCE, Put, PutServices
@@ -154,7 +163,7 @@ class MediumTests(BatchCase):
         """Those whose files are ordered deleted while the batch is on its way leave no byte, and the others stay."""
         put = self.put(0, quorum=1)
         for number in (1, 3):
-            self.store.ended.note(FileId(number), Generation(9))
+            self.store.ended.note(FileId(number), Generation(9), ENDED)
         self.send(put)
         self.assertEqual((self.codes(put), self.held()), ([UploadGone.code, 0] * 2, [2, 4]))
 

@@ -14,7 +14,7 @@ from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads
-from dfs.chunkserver.test.fakes import fake_runtime, held_by, keeping
+from dfs.chunkserver.test.fakes import ENDED, fake_runtime, held_by, keeping
 from dfs.chunkserver.test.packed import PACK, PackedCase, ref, small
 from dfs.chunkserver.upkeep import compaction
 from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor, read_body
@@ -38,7 +38,7 @@ class CompactingCase(PackedCase):
         self.store = self.start(threads)
         self.successResultOf(self.store.put_small([small(file_id) for file_id in (1, 2, 3, 4)]))
         for file_id in (1, 3):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
 
     def compact(self) -> int:
         return self.run_now(Compactor(fake_runtime(), self.store).round())
@@ -53,7 +53,7 @@ class MediumTests(PackedCase):
         self.put(1)
         self.successResultOf(self.store.put_small([small(2, 70_000), small(3, 80_000)]))
         self.assertEqual([self.content(number)[0] for number in (1, 2)], [1, 2])
-        self.run_now(self.store.delete(ref(3)))
+        self.run_now(self.store.delete(ref(3), ENDED))
         self.restart()
         self.assertEqual(self.run_now(Compactor(fake_runtime(), self.store).round()), 2)
         self.restart()
@@ -82,7 +82,7 @@ class ConversionTests(PackedCase):
             if file_id and is_converted:
                 self.store.packed.note_converted(ref(file_id))
             if file_id:
-                self.run_now(self.store.delete(ref(file_id)))
+                self.run_now(self.store.delete(ref(file_id), ENDED))
             clock.advance(INTERVAL)
             found.append(sorted(self.store.packed.usage))
         self.run_now(compactor.stop())
@@ -118,7 +118,7 @@ class CompactingTests(CompactingCase):
     def test_empty(self) -> None:
         """A segment with nothing left in it goes without a copy, on a full disk too (S21)."""
         for file_id in (2, 4):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.disk.capacity = self.disk.used
         self.assertEqual(self.compact(), 1)
         self.assertEqual(self.names(), [])
@@ -171,7 +171,7 @@ class CompactingTests(CompactingCase):
         self.assertEqual((len(spoiled), self.names()), (1, ["00000001.seg", "00000002.seg"]))
         self.assertTrue(self.holds(2) and self.holds(4))
         for file_id in (2, 4):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.restart()
         self.assertEqual(self.held(), [])
 
@@ -183,7 +183,7 @@ class CompactingTests(CompactingCase):
         self.assertEqual(self.names(), ["00000002.seg"])
         for file_id in (2, 4):
             self.assertTrue(self.holds(file_id))
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.restart()
         self.assertEqual(self.held(), [])
 
@@ -204,7 +204,7 @@ class CompactingTests(CompactingCase):
         async def refuse(*arguments: object) -> None:
             raise DiskFailed("too many open files")
 
-        patch = self.patch(self.store.packed, "mark", refuse)
+        patch = self.patch(self.store.packed, "erase", refuse)
         self.failureResultOf(Deferred.fromCoroutine(Compactor(fake_runtime(), self.store).round()), DiskFailed)
         patch.restore()
         self.assertEqual(self.store.index.place(ref(2)), Place(2, PAGE))
@@ -212,7 +212,7 @@ class CompactingTests(CompactingCase):
     def test_empty_ones_first(self) -> None:
         """A segment with nothing left goes before one that gives back more but needs room for what it holds (S21)."""
         self.put(5)
-        self.run_now(self.store.delete(ref(5)))
+        self.run_now(self.store.delete(ref(5), ENDED))
         self.restart()
         self.disk.capacity = self.disk.used
         self.assertEqual(self.compact(), 2)
@@ -262,7 +262,7 @@ class CompactingTests(CompactingCase):
         """What was removed gives its space back at once, however much it is, and not a segment each half a minute."""
         self.fill_segments(20)
         for file_id in range(100, 180):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         clock = Clock()
         compactor = Compactor(fake_runtime(clock), self.store)
         compactor.start()
@@ -276,7 +276,7 @@ class CompactingTests(CompactingCase):
         while self.compact():
             pass
         for file_id in range(100, 180, 4):
-            self.run_now(self.store.delete(ref(file_id)))
+            self.run_now(self.store.delete(ref(file_id), ENDED))
         self.assertEqual(self.compact(), 0)
         full = self.disk.used
         self.disk.capacity = full + 8 * PAGE
@@ -293,7 +293,7 @@ class CompactingTests(CompactingCase):
 
     def test_removed_meanwhile(self) -> None:
         """What is removed while its segment is compacted stays removed."""
-        self.run_now(self.store.delete(ref(2)))
+        self.run_now(self.store.delete(ref(2), ENDED))
         self.compact()
         self.restart()
         self.failureResultOf(Deferred.fromCoroutine(self.store.open_reader(ref(2))), ReplicaNotFound)
@@ -323,7 +323,7 @@ class TwiceTests(PackedCase):
         self.assertEqual(self.store.index.place(ref(1)), Place(2, 2 * PAGE))
         self.assertGreaterEqual(self.store.numbers.as_of, number)
         self.assertTrue(self.holds(1))
-        self.run_now(self.store.delete(ref(1)))
+        self.run_now(self.store.delete(ref(1), ENDED))
         self.restart()
         self.assertEqual(self.held(), [2, 3, 4])
 
@@ -363,7 +363,7 @@ class PowerCutTests(CompactingCase):
                 where = f"operation {count}, seed {seed}"
                 self.assertEqual(self.held(), [2, 4], where)
                 self.assertTrue(self.holds(2) and self.holds(4), where)
-                self.run_now(self.store.delete(ref(2)))
+                self.run_now(self.store.delete(ref(2), ENDED))
                 self.restart()
                 self.assertEqual(self.held(), [4], where)
                 self.assertTrue(self.holds(4), where)

@@ -7,17 +7,19 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.files import quarantine
-from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import Entry, parse
-from dfs.chunkserver.test.fakes import CLUSTER, REF, blocks_of, held_by, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, ENDED, REF, blocks_of, held_by, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
+from dfs.chunkserver.upkeep import quarantine
 from dfs.chunkserver.upkeep.quarantine import BATCH, QuarantineReview
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
+from dfs.erasing.gate import ErasurePermit
+from dfs.erasing.unlink import erase_file
 from dfs.protocol.digests import hash_of
 from dfs.protocol.errors import Forbidden, ReplicaCorrupt, ReplicaNotFound, Unavailable
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, SetAside
 from dfs.protocol.redundancy import FIRST_SHARD
 from dfs.protocol.values import HISTORY_SHIFT, ChunkRef, FileId, Generation, chunk_id
@@ -69,6 +71,19 @@ class KeepingCase(StoreCase):
     def files(self) -> list[str]:
         """Names in the quarantine on disk."""
         return RealDisk().list_folder(self.layout.quarantine)
+
+
+class ForkTests(KeepingCase):
+    def test_verdict_is_not_obeyed_in_a_fork(self) -> None:
+        """S85: a verdict to delete is checked against the state as it is when the file would go."""
+        self.aside()
+        self.verdict = DELETE
+        self.store.witness.told(Lineage(), is_forked=True)
+        self.age(2 * PERIOD)
+        self.assertEqual(len(self.files()), 1)
+        self.store.witness.told(Lineage(), is_forked=False)
+        self.age(2 * PERIOD)
+        self.assertEqual(self.files(), [])
 
 
 class NameTests(KeepingCase):
@@ -223,7 +238,7 @@ class VerdictTests(KeepingCase):
         for ref in refs:
             self.aside(ref)
         self.verdict = DELETE
-        self.patch(quarantine, "remove", self.refusing(quarantine.remove))
+        self.patch(quarantine, "erase_file", self.refusing(erase_file))
         self.age(PERIOD - 10)
         self.assertEqual(len(self.files()), len(refs))
         self.age(10)
@@ -251,10 +266,10 @@ class VerdictTests(KeepingCase):
         """As ``remove``, but not for the first entry."""
         (first, *_) = self.store.quarantine.all()
 
-        def partly(disk: IDisk, layout: Layout, entry: Entry) -> None:
-            if entry.name == first.name:
-                raise DiskFull(entry.name, "No space left on device")
-            remove(disk, layout, entry)
+        def partly(disk: IDisk, path: str, permit: ErasurePermit) -> None:
+            if path.endswith(first.name):
+                raise DiskFull(path, "No space left on device")
+            remove(disk, path, permit)
 
         return partly
 
@@ -327,7 +342,7 @@ class OrderTests(KeepingCase):
         refs = [ChunkRef(FileId(7), 3, generation) for generation in (Generation(11), Generation(12), old)]
         for ref in (*refs, OTHER):
             self.aside(ref)
-        self.successResultOf(Deferred.fromCoroutine(self.keeper.garbage(FileId(7), 3, Generation(11))))
+        self.successResultOf(Deferred.fromCoroutine(self.keeper.garbage(FileId(7), 3, Generation(11), ENDED)))
         self.assertEqual([entry.ref for entry in self.store.quarantine.all()], [*refs[1:], OTHER])
         self.restart()
         self.assertEqual(len(self.store.quarantine), 3)

@@ -16,7 +16,7 @@ from dfs.chunkserver.files.reader import WantedRange, read_footer
 from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.index import FIRST, LAST, POSITION
-from dfs.chunkserver.test.fakes import content_of
+from dfs.chunkserver.test.fakes import ENDED, content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.upkeep import scrub
 from dfs.chunkserver.upkeep.scrub import IDLE_RATE, MAX_RATE, SLOT, Scrubber, ScrubPass
@@ -151,7 +151,7 @@ class ScrubTests(StoreCase):
             self.put(ref(index))
         scrubber = self.scrubber()
         self.assertIsNotNone(scrubber.state)  # so it chooses
-        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref(1))))
+        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref(1), ENDED)))
         for _ in range(100):
             self.pump(0.25 * (len(self.seen) < 4))
         self.stop(scrubber)

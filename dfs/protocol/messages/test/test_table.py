@@ -113,6 +113,19 @@ class TableTests(SynchronousTestCase):
         for cls in wire.ANSWERS.values():
             self.check_for_level(layout_of(cls))
 
+    def test_fork_in_a_heartbeat(self) -> None:
+        """S39: the fields of level 8 keep their bytes, and a chunk server of 0.5.0 gets the same order without them."""
+        job = messages.Job(1, messages.JobKind.DELETE, FileId(2), 3, Generation(4), 0, bytes(32), (), None)
+        former = messages.HeartbeatAnswer(True, 5, 6, False, False, (job,))
+        answer = attrs.evolve(former, jobs=(attrs.evolve(job, is_in_doubt=True),), is_forked=True)
+        self.assertEqual(
+            wire.encode(answer).hex(),
+            "0100000000000000050000000000000006000000010000000000000001020000000000000002000000030000000000000004"
+            "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+            "00000000000101",
+        )
+        self.assertEqual(wire.for_level(answer, 7), former)
+
     def check_for_level(self, layout: Any) -> None:
         @settings(max_examples=4, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
         @given(values(layout))

@@ -47,7 +47,7 @@ class ChecksTests(SynchronousTestCase):
     def test_deleted_bytes_stay(self) -> None:
         """S15: a chunk server that says that it deleted a replica, and keeps its bytes."""
 
-        async def keep(store: ChunkStore, ref: ChunkRef, only: int | None = None) -> int:
+        async def keep(store: ChunkStore, ref: ChunkRef, order: object, only: int | None = None) -> int:
             number = await store.numbers.take()
             store.index.remove(ref)
             store.numbers.settle(number)
