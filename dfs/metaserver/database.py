@@ -20,10 +20,13 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from dfs.codec.compile import Malformed
+from dfs.erasing import gate
+from dfs.erasing.proofs import LeaderStep
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.commands import Command
+from dfs.metaserver.apply.in_fork import goes_on_in_fork
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.tables.recent import Noting, NotRecent
@@ -88,10 +91,13 @@ class Database:
         self.check_space: Callable[[Command], None] = lambda _: None
 
     async def propose(self, command: Command, answer: type[Answer]) -> Answer:
-        """Replicate the command and apply it; its answer, which must be of this class.  Raises DFSError."""
+        """Replicate the command and apply it; its answer, which must be of this class.  Raises DFSError: Forbidden
+        for one that has to wait until no fork is open."""
         self.check_space(command)
         if self.check_level is not None:
             await self.check_level(command)
+        if not goes_on_in_fork(command):
+            gate.permit(LeaderStep(self.is_forked))
         try:
             raw = await self._raft.propose(encode_command(self._now_ms(), command))
         except (raft.RaftError, Malformed) as error:
@@ -121,6 +127,11 @@ class Database:
             raise translate(error, self._addresses) from error
         finally:
             self._waiting -= 1
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether a fork is open, so that nothing may be erased."""
+        return bool(self._machine.open_forks)
 
     @property
     def applied(self) -> int:

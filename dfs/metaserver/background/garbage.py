@@ -3,10 +3,14 @@
 dfs.metaserver.healing.collector decides.  In every order the grant is the evidence: it names the file, the log index of
 the entry that ended it, and the last generation that it can have, so bytes of another history under the same file id
 are never meant.  Nothing but garbage is ever ordered to be deleted.
+
+An upload that began before this leadership and never became a file is *in doubt*.  The tables may have been put back to
+before its commit, and no witness may have shown that yet.  Its bytes go to the quarantine first.
 """
 
 from __future__ import annotations
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
@@ -60,6 +64,8 @@ async def _expect_space(leader: Leader) -> None:
 def _order(leader: Leader, order: Delete) -> None:
     grant = leader.grants.sign(GrantKind.DELETE, order.file_id, order.index, order.bound, order.evidence)
     job = make_job(order.job, JobKind.DELETE, order.file_id, order.index, order.bound, grant=grant)
+    if not order.was_committed and order.file_id <= leader.last_inherited_id:
+        job = evolve(job, is_in_doubt=True)
     leader.jobs.put(order.node, job, leader.services.seconds() + ORDER_SECONDS)
 
 

@@ -3,6 +3,9 @@
 It begins when Raft says that this server leads *and has applied the no-op of its own term*.  Nothing of it
 outlives the term: the next leader knows only the tables, gives each node and each upload a full time-out, and
 finds what lacks copies by scanning.
+
+All jobs run while a fork is open.  What they would erase is refused where their commands and orders pass, in
+Database.propose and Jobs.due, and the round that meets the refusal is tried again at its next turn.
 """
 
 from __future__ import annotations
@@ -89,16 +92,6 @@ JOBS: dict[str, tuple[float, Round]] = {
     "disk space": (disk_space.INTERVAL, housekeeping.watch_disk_space),
 }
 
-ERASING = frozenset((
-    "garbage", "trims", "sweep", "expired uploads", "multipart uploads", "reserved ids", "deleted files",
-    "expired files", "history", "room",
-))  # fmt: skip
-"""The jobs that rest while a fork is open, because the other side may need what they would erase."""
-
-
-async def _unless_forked(round: Round, leader: Leader) -> bool:
-    return not leader.is_forked and await round(leader)
-
 
 class Leadership:
     """
@@ -110,9 +103,8 @@ class Leadership:
     def __init__(self, services: Services, term: int) -> None:
         self.leader = Leader(services, term)
         self.leader.periodic = {
-            name: Periodic(services.runtime.reactor, name, interval, partial(run, self.leader))
+            name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
             for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
-            for run in [partial(_unless_forked, round) if name in ERASING else round]
         }
         self._loading: Deferred[None] | None = None
 

@@ -47,6 +47,8 @@ async def _look_after(leader: Leader, number: int) -> bool:
         await leader.services.database.propose(EndMaintenance(number, True), Changed)
     if entry.life.wish != DesiredState.REMOVE:
         return False
+    if leader.is_forked:  # the refusal of the command would end the round before the other nodes have had their turn
+        return False
 
     if entry.record.standing == Standing.DEAD:  # if its folder returns, it is readmitted
         return await _remove(leader, number, entry.record.incarnation, None)

@@ -48,6 +48,7 @@ class Page:
     chunks: tuple[tuple[int, tuple[int, ...]], ...]
     bound: int  # the last generation issued by now: none of the file is above, for none is issued to it any more
     after: int | None  # the index where the next page begins, None at the end
+    was_committed: bool = True
 
 
 @frozen
@@ -73,7 +74,8 @@ def _page(store: IKeyValueStore, file_id: int, first: int) -> Page:
     chunks = tuple((index, chunk.nodes + chunk.tried) for index, chunk in rows)
     head = queries.head(store)
     bound = head.generation if head is not None else 0
-    return Page(file_id, record.ended, chunks, bound, rows[-1][0] + 1 if len(rows) == PAGE else None)
+    after = rows[-1][0] + 1 if len(rows) == PAGE else None
+    return Page(file_id, record.ended, chunks, bound, after, record.was_committed)
 
 
 @frozen
@@ -86,6 +88,7 @@ class Delete:
     index: int
     bound: int
     evidence: int
+    was_committed: bool = True
 
 
 @define
@@ -95,6 +98,7 @@ class _Work:
     first: int = 0
     evidence: int = 0
     bound: int = 0
+    was_committed: bool = True
     is_read: bool = False
     after: int | None = None
     to_order: list[tuple[int, int]] = field(factory=list)  # (index, node)
@@ -162,6 +166,7 @@ class Collector:
                 continue
             work.is_read, work.evidence, work.after = True, page.evidence, page.after
             work.bound = page.bound
+            work.was_committed = page.was_committed
             work.to_order = [(index, node) for index, nodes in page.chunks for node in nodes]
             work.is_empty = not page.chunks and work.first == 0
             if have_all_told:
@@ -189,7 +194,7 @@ class Collector:
                 if file_id in held or len(orders) >= limit or self._busy.get(node, 0) >= ORDERS_PER_NODE:
                     kept.append((index, node))
                     continue
-                order = Delete(self._next_job, node, file_id, index, work.bound, work.evidence)
+                order = Delete(self._next_job, node, file_id, index, work.bound, work.evidence, work.was_committed)
                 orders.append(self._order(work, order, now))
             work.to_order = kept
             self._advance(file_id, work)

@@ -3,6 +3,8 @@
 A job rides on each answer to a heartbeat until a heartbeat names it as running or reports its result, for an answer may
 be lost.  A job that nobody took in time is dropped; whoever planned it, whose deadline passed as well, makes a new one.
 A node keeps its jobs in memory, so those that it had taken fail as soon as it registers as a new process.
+
+Every job leaves through :meth:`Jobs.due`.  While a fork is open, only the kinds that are known to be harmless do.
 """
 
 from __future__ import annotations
@@ -12,11 +14,14 @@ from collections.abc import Callable, Collection
 
 from attrs import frozen
 
+from dfs.erasing import gate
+from dfs.erasing.proofs import LeaderStep
 from dfs.protocol.messages import Job, JobKind, Recode, Removal
 from dfs.protocol.values import FileId, Generation, Grant, Target
 
 MAX_WAITING = 1000
 """Jobs that wait for one node; more are dropped, as if lost on the way."""
+_HARMLESS = (JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE)  # they only read and write
 _PRECEDENCE = {JobKind.VERIFY: 1, JobKind.DELETE: 2, JobKind.TRIM: 2}  # what makes a replica comes first
 
 TERM_SHIFT = 32  # a job's number: the term, two bits for its kind, a count
@@ -91,13 +96,19 @@ class Jobs:
         for each in self._running.pop(node, {}).values():
             self._expired(each.job)
 
-    def due(self, node: int, limit: int, now: float) -> tuple[Job, ...]:
-        """At most ``limit`` jobs for the answer to a heartbeat: copies first, deletions last, the oldest first."""
+    def due(self, node: int, limit: int, now: float, is_forked: bool) -> tuple[Job, ...]:
+        """At most ``limit`` jobs for the answer to a heartbeat: copies first, deletions last, the oldest first.
+
+        :param is_forked: the jobs that would erase fail.  They are not kept, because the end of the fork may bring
+            their files back.
+        """
         waiting = self._waiting.get(node)
         if not waiting:
             return ()
-        for number in [number for number, each in waiting.items() if each.expires <= now]:
-            self._expired(waiting.pop(number).job)
+        for number, each in list(waiting.items()):
+            is_held = each.job.kind not in _HARMLESS and not gate.try_permit(LeaderStep(is_forked))
+            if each.expires <= now or is_held:
+                self._expired(waiting.pop(number).job)
         jobs = sorted((each.job for each in waiting.values()), key=lambda job: _PRECEDENCE.get(job.kind, 0))
         return tuple(jobs[:limit])
 

@@ -15,6 +15,7 @@ from twisted.logger import Logger
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
+from dfs.metaserver.apply.cluster.rebuild import last_id
 from dfs.metaserver.apply.commands import AdvanceTime
 from dfs.metaserver.cluster.clock import MAX_LAG_MS
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
@@ -86,6 +87,7 @@ class Leader:
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
     :ivar space_samples: those of the used space that are not in the tables yet.
+    :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
     :ivar most_files: with and without a name, while the tables have no room to grow.
     :ivar periodic: its periodic jobs by name.
     """
@@ -121,6 +123,7 @@ class Leader:
         self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
         self.returning = ReturningSpace()
         self.most_files: int | None = None
+        self.last_inherited_id = last_id(services.machine.head)
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
@@ -157,8 +160,8 @@ class Leader:
 
     @property
     def is_forked(self) -> bool:
-        """Whether a fork is open, so that nothing may be erased."""
-        return bool(self.services.machine.open_forks)
+        """Whether a fork is open.  A job need not ask: Database.propose and Jobs.due hold back what would erase."""
+        return self.services.database.is_forked
 
     async def note_witness(self, witness: Fork) -> None:
         """Open a fork if it has changes that the tables lack.  Raises DFSError."""

@@ -101,12 +101,13 @@ class BackupRequests:
         )
 
     async def keep(self, request: m.KeepBackup) -> m.Done:
-        """Uploads of older backups end first.  Their writers were killed, or have been overtaken."""
+        """Uploads of older backups end first.  Their writers were killed, or have been overtaken.  While a fork is open
+        they stay, and expire after it."""
         self._leading().is_backing_up = False
         database, start = self._database, 0
         while start < request.file_id and (rows := await database.read(space.uploads, start)):
             for file_id, upload in rows:
-                if upload.part == m.BACKUP_PART and file_id < request.file_id:
+                if upload.part == m.BACKUP_PART and file_id < request.file_id and not database.is_forked:
                     await database.propose(ExpireUpload(file_id, upload.epoch), Changed)
             start = rows[-1][0] + 1
         await database.propose(evolve(request, lost=(await database.read(backups.lost))[:MOST_LOST]), Changed)

@@ -163,7 +163,9 @@ class ChunkServerRequests:
         """Answer a chunk server's heartbeat.  Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
         position = self._position() if answer.leads else None
-        return evolve(answer, protection=self._protection(answer.cluster_time_ms), position=position)
+        protection = self._protection(answer.cluster_time_ms)
+        is_forked = answer.leads and self._services.database.is_forked
+        return evolve(answer, protection=protection, position=position, is_forked=is_forked)
 
     def _position(self) -> Lineage | None:
         lineage = self._services.machine.lineage
@@ -225,7 +227,7 @@ class ChunkServerRequests:
 
     def _answer(self, leader: Leader, beat: Heartbeat | None = None, register: bool = False) -> HeartbeatAnswer:
         now, most = self._services.seconds(), self._services.config.jobs_per_answer
-        jobs = () if beat is None else leader.jobs.due(beat.node, most, now)
+        jobs = () if beat is None else leader.jobs.due(beat.node, most, now, leader.is_forked)
         return HeartbeatAnswer(
             leads=True,
             term=leader.term,

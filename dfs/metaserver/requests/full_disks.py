@@ -75,7 +75,7 @@ async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
 
     :param need: the trash yields until it is met, if it can meet it.
     """
-    if leader.disk_space.is_read_only:  # nothing can be freed
+    if leader.disk_space.is_read_only or leader.is_forked:  # nothing can be freed
         return ClusterFull(sentence)
     if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.look()).for_writer(need):
         leader.returning.need(need, leader.services.seconds())

@@ -1,7 +1,7 @@
 """A file that leaves the trash early takes all its stand-ins along, because they hold the same bytes.
 
 The log entry that purges the file ends only the newest MAX_CHAIN of them.  The leader ends the others in further
-entries.  If it dies before that, they stay until their time in the trash is over.
+entries.  If it dies before that, or a fork is open, they stay until their time in the trash is over.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ async def with_stand_ins(database: Database, file_ids: Iterable[int | None]) -> 
     yield
     for file_id, older in left.items():
         if await database.look(_is_purged, file_id):  # a batch can refuse one of its files
-            while older:
+            while older and not database.is_forked:
                 files, older = await database.look(_stand_ins, older, STEP)
                 await database.propose(PurgeTrash(files, True), Changed)
 

@@ -21,6 +21,7 @@
     damaged_tables.py  tables that are damaged, hang, or are slow (S80 to S82)
     rebuilding.py    all metadata is lost for good (S16, S28)
     restoring.py     the metadata is backed up, lost, and restored (S16, S28)
+    forks.py         the metadata is put back, and nothing that the lost branch needs is erased (S85)
     small_files.py   small files under reserved ids (S15, S16, S26)
     history.py       undo, snapshots, versions and locks (S52 to S55)
     mirrors.py       the snapshots, lag and alarms of a mirror (S56)
@@ -51,6 +52,7 @@ from dfs.simulation.scenarios import (
     damaged_tables,
     failing_disks,
     fast_hashes,
+    forks,
     full_disks,
     hangs,
     history,
@@ -92,6 +94,7 @@ ALL: tuple[Scenario, ...] = (
     *upgrades.SCENARIOS,
     *rebuilding.SCENARIOS,
     *restoring.SCENARIOS,
+    *forks.SCENARIOS,
     *clients.SCENARIOS,
     *keys.SCENARIOS,
     *small_files.SCENARIOS,

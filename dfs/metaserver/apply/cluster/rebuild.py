@@ -13,7 +13,8 @@ bring it back with a second run (S36).  Of what this namespace issued since, it 
 
 A rebuild also completes tables that came from a backup (dfs.metaserver.restored_folder).  It leaves the files alone
 that the backup knew of, and a newer file takes its name from one of those.  If the owner has chosen against the side
-that those files are of, it is a *merge*, and they take no name from another file.
+that those files are of, it is a *merge*, and they take no name from another file.  A merge also takes over the uploads
+that earlier runs of this branch have left unfinished, because the other branch may have finished them.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.chunks import garbage
 from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
 from dfs.metaserver.apply.files import commit, extents, feed, files, mirrors, names, ranges
@@ -33,6 +35,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Head, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
+from dfs.protocol.limits import ERASING_LEVEL
 from dfs.protocol.messages import (
     BACKUP_PART,
     BeginRebuild,
@@ -61,7 +64,7 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
             "this metadata has files of its own: nothing is rebuilt into it",
             hint="a rebuild wants metadata nodes that were started with empty folders",
         )
-    issued = (_last_id(head), head.generation) if is_in_use else (0, 0)
+    issued = (last_id(head), head.generation) if is_in_use else (0, 0)
     file_id, generation = max(command.file_id, issued[0]) + LEAP, command.generation + LEAP
     if not command.file_id or not command.generation or max(file_id, generation) >= 1 << 64:
         raise BadRequest("a rebuild begins above a file id and a generation that a chunk server holds")
@@ -84,7 +87,8 @@ def unknown_ids(former: RebuildRecord | None) -> tuple[int, int]:
     return first, former.file_id + 1
 
 
-def _last_id(head: Head) -> int:
+def last_id(head: Head) -> int:
+    """The highest file id that was issued or reserved."""
     return head.incarnation << 48 | max(head.file_counter, head.reserved)
 
 
@@ -117,10 +121,13 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     """How many chunks of the part were not recorded before; the last part counts the name as well."""
     rebuild = _begun(state)
     file_id = command.file_id
-    if rebuild.file_id < file_id <= _last_id(state.head) or (rebuild.is_merge and _is_ours(state, file_id)):
+    if rebuild.file_id < file_id <= last_id(state.head) or (rebuild.knew(file_id) and not command.is_backup):
         return Changed(0)
-    if rebuild.knew(file_id) and not command.is_backup:
+    if rebuild.is_merge and not command.is_backup:
+        _forget_unfinished(state, file_id)
+    if rebuild.is_merge and _is_ours(state, file_id):
         return Changed(0)
+
     _check(command, rebuild)
     if state.has(schema.DELETED, file_id) or state.garbage(file_id) is not None:
         raise FileNotFound(f"{quoted(command.name)} was deleted since it was recovered")
@@ -140,6 +147,30 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     upload = evolve(upload, replaces=ANYTHING, part=BACKUP_PART if command.is_backup else None)
     commit.publish(state, CommitFile(NOBODY, *fields, command.properties), upload, bool(rebuild.known_below))
     return Changed(new + 1)
+
+
+def _forget_unfinished(state: Transaction, file_id: int) -> None:
+    """Forget an upload that an earlier run has left unfinished, whether it has expired since or not.  The records of
+    its chunks go as the recovered ones take their places."""
+    if not state.has_level(ERASING_LEVEL) or file_id > lineage.read(state).skipped_to:
+        return
+    if (upload := state.upload(file_id)) is not None and upload.epoch != RECOVERED:
+        state.put_upload(file_id, None)
+        state.head.uploads -= 1
+    if (ended := state.garbage(file_id)) is not None and not ended.was_committed:
+        state.put_garbage(file_id, None)
+        state.head.garbage -= 1
+
+
+def _forget_unfinished_chunk(state: Transaction, file_id: int, index: int) -> None:
+    """Forget what a writer has recorded of a chunk.  The inventories then tell where its pieces are."""
+    chunk = state.chunk(file_id, index)
+    if chunk is None or chunk.epoch == RECOVERED:
+        return
+    for piece in dict.fromkeys((index, *(chunk.scheme.indexes(index) if chunk.scheme else ()))):
+        if (record := state.chunk(file_id, piece)) is not None:
+            for node in (*record.nodes, *record.tried, 0):  # a record without nodes goes too
+                garbage.free(state, file_id, piece, node)
 
 
 def _is_ours(state: Transaction, file_id: int) -> bool:
@@ -189,6 +220,8 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     if upload is None:
         state.head.uploads += 1
         upload = filled(UploadRecord, command, quorum=1, epoch=RECOVERED, count=0, began_ms=state.head.time_ms)
+    for chunk in command.chunks if state.has_level(ERASING_LEVEL) else ():
+        _forget_unfinished_chunk(state, command.file_id, chunk.index)
     fresh = [chunk for chunk in command.chunks if _is_new(state, command.file_id, chunk)]
     for chunk in fresh:
         record = ChunkRecord(chunk.generation, RECOVERED, True, chunk.length, chunk.sha256, (), ())

@@ -21,7 +21,15 @@ class JobsTests(SynchronousTestCase):
         self.jobs = Jobs(lambda job: self.expired.append(job.job))
 
     def due(self, now: float = 0.0, limit: int = 10) -> list[int]:
-        return [each.job for each in self.jobs.due(7, limit, now)]
+        return [each.job for each in self.jobs.due(7, limit, now, is_forked=False)]
+
+    def test_fork(self) -> None:
+        """S85: while a fork is open, the orders that erase fail, also those that were queued before.  The others go."""
+        for kind in JobKind:
+            self.jobs.put(7, job(kind, kind), 30.0)
+        sent = {each.kind for each in self.jobs.due(7, 10, 0.0, is_forked=True)}
+        self.assertEqual(sent, {JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE})
+        self.assertEqual(self.expired, [JobKind.DELETE, JobKind.TRIM])
 
     def test_given_until_taken(self) -> None:
         """S12: an order rides on every answer until a beat names it, for an answer may be lost."""
