@@ -1,6 +1,6 @@
 """Everything that takes too long for `make test`, counted: `make test-long`.
 
-    python tools/long.py [graphs] [exhaustive] [states] [faults] [traces] [features] [disks] [hunt]
+    python tools/long.py [graphs] [exhaustive] [states] [faults] [traces] [features] [serve] [disks] [hunt]
                          [--states N] [--seeds N]
 
 Stages run one after the other, each a command of its own that can be repeated by hand; what it printed is in
@@ -98,11 +98,20 @@ def traces(options: argparse.Namespace) -> Count:
 def features(options: argparse.Namespace) -> Count:
     """Short runs that each exercise one feature."""
     failed = 0
-    for focus in FOCUS:
+    focuses = [focus for focus in FOCUS if focus != "serve"]
+    for focus in focuses:
         seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
         status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
         failed += len(document(text).get("violations", [])) or int(status != 0)
-    return max(len(FOCUS) * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of {', '.join(FOCUS)}"
+    return max(len(focuses) * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of {', '.join(focuses)}"
+
+
+def serve(options: argparse.Namespace) -> Count:
+    """Fresh seeds of `dfs serve`."""
+    seeds = ["--fresh", str(options.seeds), "--focus", "serve"]
+    status, text = run("serve", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
+    failed = len({each["seed"] for each in document(text).get("violations", [])}) or int(status != 0)
+    return options.seeds - failed, failed, f"{options.seeds} fresh seeds of `dfs serve`"
 
 
 def disks(options: argparse.Namespace) -> Count:
@@ -136,6 +145,7 @@ STAGES: dict[str, Callable[[argparse.Namespace], Count]] = {
     "faults": faults,
     "traces": traces,
     "features": features,
+    "serve": serve,
     "disks": disks,
     "hunt": hunt,
 }

@@ -16,11 +16,12 @@ from contextlib import ExitStack, closing
 from itertools import count
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
+from dfs.simulation.runs import fresh
 from dfs.simulation.runs.report import Totals, lines
 from dfs.simulation.runs.run import FOCUSES, HUNTS, Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
 from dfs.simulation.runs.shrink import Shrinker, told
@@ -32,13 +33,14 @@ INTERRUPTED = 130
 
 @frozen
 class Asked:
-    """What is to be run.  ``runs`` has no end where ``hours`` is given."""
+    """What is to be run.  ``runs`` has no end where ``hours`` is given.  ``batch`` names fresh seeds."""
 
     runs: Iterator[Run]
     hours: float
     jobs: int
     trace: str
     shrink: bool
+    batch: fresh.Batch | None = None
 
     @property
     def enough(self) -> float:
@@ -50,13 +52,16 @@ def asked_for(options: argparse.Namespace) -> Asked:
     """Raises UsageError."""
     try:
         scenario = check_scenario(options.scenario or "")
-        seeds = parse_seeds(options.seeds)
+        batch = fresh.next_batch(options.focus or "", options.fresh) if options.fresh else None
+        seeds = batch.seeds if batch else parse_seeds(options.seeds)
         keep = None if options.keep is None else parse_keep(options.keep)
     except ValueError as error:
         raise UsageError(str(error)) from error
     is_cut = keep is not None or options.clients is not None or options.phase is not None
     if is_cut and (len(seeds) > 1 or scenario or options.hours):
         raise UsageError("--keep, --clients and --phase need a single --seed")
+    if batch and (is_cut or scenario or options.hours or options.calm):
+        raise UsageError("--fresh does not work with --scenario, --hours, --calm, --keep, --clients or --phase")
     if options.calm and scenario:
         raise UsageError("--calm does not work with --scenario")
     if options.focus and (options.calm or scenario):
@@ -72,7 +77,7 @@ def asked_for(options: argparse.Namespace) -> Asked:
         Run(seed, scenario, keep, options.clients, options.phase, options.calm, options.focus or "")
         for seed in (count(seeds[0]) if options.hours else seeds)
     )
-    return Asked(runs, options.hours or 0.0, options.jobs, options.trace or "", options.shrink)
+    return Asked(runs, options.hours or 0.0, options.jobs, options.trace or "", options.shrink, batch)
 
 
 def sim(options: argparse.Namespace) -> int:
@@ -90,6 +95,9 @@ def sim(options: argparse.Namespace) -> int:
         failed = _live(asked, totals, say, write_trace)
         wall = time.perf_counter() - began
         document = totals.document(wall)
+        if asked.batch is not None:
+            cpu_seconds = round(sum(os.times()[:4]), 1)  # with the workers, which have ended
+            fresh.append(evolve(asked.batch, cpu_seconds=cpu_seconds, failed=tuple(totals.failed_seeds)))
         if options.shrink and failed is not None:
             document["smaller"] = _shrink(*failed, say)
     for line in [json.dumps(document)] if options.json else totals.closing(wall):
@@ -152,6 +160,12 @@ def _sim_flags(parser: Parser) -> None:
         help="run this seed; a seed always gives the same run (default 0)",
     )
     which.add_argument("--seeds", dest="seeds", metavar="A..B", help="run a range of seeds")
+    which.add_argument(
+        "--fresh",
+        type=flags.at_least_one,
+        metavar="N",
+        help="run N new seeds that follow from the checkout's commit, and record them in .build/fresh-seeds.jsonl",
+    )
     parser.add_argument("--scenario", metavar="S24", help="run a scripted scenario instead of random faults")
     parser.add_argument(
         "--jobs", type=flags.at_least_one, default=1, metavar="N", help="run seeds in N processes (default 1)"

@@ -25,6 +25,7 @@ class Totals:
 
     def __init__(self) -> None:
         self.violated = 0
+        self.failed_seeds: list[int] = []
         self.virtual_seconds = 0.0
         self._runs = 0
         self._wall_seconds = 0.0
@@ -46,6 +47,8 @@ class Totals:
         self._traces.update(result.trace.encode())
         self._last_trace = result.trace
         self.violated += len(result.violations)
+        if result.violations:
+            self.failed_seeds.append(result.seed)
         for violation in result.violations[: TOLD - len(self._violations)]:
             self._violations.append({"seed": result.seed, "violation": violation, "command": command})
 
