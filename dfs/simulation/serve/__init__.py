@@ -1,13 +1,19 @@
-"""`dfs serve` on simulated machines: the real steward, recovery and servers, on drives that come and go.
+"""`dfs serve` on simulated machines: its real decisions, recovery and servers, on drives that come and go.
 
 ::
 
     drives     a drive, and the operating system of a machine with its mount points
     launcher   runs each server as a simulated host on its drive
     machines   a machine that boots, serves, and loses power
-    ledger     which acknowledged changes must be there
+    switch     the links between the machines, which can be cut
+    changes    what was acknowledged, and whether a served state shows it
+    holdings   which pieces and entries lie on a drive
+    ledger     the first check: only an event takes the last piece or entry away
+    served     the second check: no machine steps back from what it has served
     owner      what the owner types and sees
     events     what can happen
     images     what can bring the past back
-    hunt       draws the events of a seed, and checks the end
+    mix        what a seed draws before it begins
+    rest       the owner follows the advice until the cluster is at rest
+    hunt       runs the steps of a seed, and checks the end
 """

@@ -3,11 +3,19 @@
 from __future__ import annotations
 
 import errno
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import count
+from random import Random
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
 from dfs.runtime.address import Address
+from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone, paths, peek
@@ -19,18 +27,47 @@ ROOT = "/drive"
 
 CAPACITY = 1 << 30
 
+_ERASING = frozenset(("unlink", "remove_tree", "truncate", "rename"))
+
+
+class _WatchedDisk(SimulatedDisk):
+    """A disk that reports each operation which may erase something."""
+
+    on_erasure: Callable[[], None]
+
+    def begin(self, operation: str, path: str, length: int = 0, offset: int = 0) -> None:
+        super().begin(operation, path, length, offset)
+        is_overwritten = operation == "pwrite" and (path.endswith(".seg") or KEY_FILE in path)
+        if operation in _ERASING or is_overwritten:
+            self.on_erasure()
+
+    def crash(self, random: Random) -> None:
+        super().crash(random)
+        self.on_erasure()
+
 
 class Drive:
-    """:ivar files: its file system.  That is a new one after each failure, and the former stays shut down."""
+    """A drive, wherever it is plugged in.
+
+    :ivar files: its file system.  That is a new one after each failure, and the former stays shut down.
+    :ivar on_erasure: is called in the course of each operation that may erase something, and of a power cut.
+    """
 
     def __init__(self, name: str, host: SimulatedHost) -> None:
-        self.name, self._now = name, host.wall_time
+        self.name = name
+        self.on_erasure: Callable[[], None] = lambda: None
+        self._now = host.wall_time
         self.files = self._format()
 
     def _format(self) -> SimulatedDisk:
-        files = SimulatedDisk(CAPACITY, self._now)
+        files = _WatchedDisk(CAPACITY, self._now)
+        files.on_erasure = lambda: self.on_erasure()
         files.make_folders(ROOT)
         return files
+
+    @property
+    def hangs(self) -> bool:
+        return self.files.held is not None
 
     def fail(self) -> None:
         """Every program that uses it gets errors from now on.  If it is mounted again, it has what was written."""
@@ -38,6 +75,7 @@ class Drive:
         self.files.volume.foreign = former.volume.foreign
         clone(former, self.files, ROOT)
         former.shut_down()
+        former.thaw()
 
     def image(self) -> SimulatedDisk:
         """What a snapshot of its file system holds."""
@@ -47,6 +85,7 @@ class Drive:
     def put_back(self, image: SimulatedDisk) -> None:
         """It has to be mounted again."""
         self.files.shut_down()
+        self.files.thaw()
         self.files = self._format()
         clone(image, self.files, ROOT)
 
@@ -55,6 +94,53 @@ class Drive:
         names = [path for path in paths(self.files, ROOT) if path.startswith(f"{ROOT}/{folder}")]
         contents = [content for path in names if (content := peek(self.files, path))]
         return {word for word in words if any(word in content for content in contents)}
+
+
+@implementer(ILane)
+class _DriveLane:
+    """The thread by which `dfs serve` uses a mount point.  Its calls wait while the drive there hangs."""
+
+    def __init__(self, lane: ILane, find_files: Callable[[], SimulatedDisk | None]) -> None:
+        self.name = lane.name
+        self._lane = lane
+        self._find_files = find_files
+
+    @property
+    def depth(self) -> int:
+        return self._lane.depth
+
+    def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
+        files = self._find_files()
+        if files is None or files.held is None:
+            return self._lane.run(function, *arguments)
+        thawed: Deferred[None] = Deferred()
+        files.held.append(partial(thawed.callback, None))
+        return thawed.addCallback(lambda _: self._lane.run(function, *arguments))
+
+    def busy_with(self) -> tuple[object, float]:
+        return self._lane.busy_with()
+
+    def stop(self) -> Deferred[None]:
+        return self._lane.stop()
+
+
+@implementer(IThreads)
+class DriveThreads:
+    """The threads of `dfs serve`, which uses several drives and names a lane after each mount point."""
+
+    def __init__(self, threads: IThreads, system: SimulatedSystem) -> None:
+        self._threads = threads
+        self._system = system
+
+    def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
+        return self._threads.run(function, *arguments)
+
+    def lane(self, name: str) -> ILane:
+        path = name.removeprefix("disk ")
+        return _DriveLane(self._threads.lane(name), lambda: self._system.mounts.get(path))
+
+    def stop(self) -> Deferred[None]:
+        return self._threads.stop()
 
 
 class SimulatedSystem:

@@ -1,6 +1,6 @@
 """What can happen to machines that run `dfs serve`.  Each event draws its victim, and does nothing if it finds none.
 
-No event destroys bytes that `Health` does not call expendable, so every file must be readable in the end.
+An event that takes pieces or entries away does so in a block of :meth:`dfs.simulation.serve.ledger.Ledger.event`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,14 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.owner import Owner, record_of
+from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.dice import Dice
 
 MAX_MACHINES, MAX_DRIVES = 3, 7
+RECOVERY_IS_OFFERED = 20.0  # seconds without a leader, after which the log must have printed the command
 HEALING = 60.0  # seconds in which lost tables must be back
 YEAR = 365 * 86_400.0
 
@@ -31,9 +33,9 @@ def _mounted(machine: ServedMachine) -> list[str]:
 
 async def _sound_health(owner: Owner) -> Health | None:
     """None unless all is mounted and running, and the cluster has no problem."""
-    if any(machine.leaves_out for machine in owner.machines):
+    if owner.switch.has_cuts or owner.stand_ins:
         return None
-    if not all(machine.is_announced and machine.is_mounted(path) for machine, path, _ in owner.drives()):
+    if not all(machine.is_announced and drive in machine.usable_drives() for machine, _, drive in owner.drives()):
         return None
     health = await owner.health()
     return health if health and health.is_complete and not health.problems else None
@@ -56,13 +58,28 @@ async def disk_returns(owner: Owner, machine: ServedMachine, dice: Dice) -> None
         machine.mount(path)
 
 
+async def disk_hangs(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """No call on it returns for a while."""
+    if drives := machine.usable_drives():
+        drive = dice.pick(drives)
+        owner.world.note(f"{drive.name} hangs")
+        drive.files.freeze()
+        owner.world.clock.callLater(dice.pick([3.0, 2 * DEAD_AFTER, 5 * DEAD_AFTER]), drive.files.thaw)
+
+
 async def disk_is_replaced(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """It is lost for good.  A machine keeps a disk that knows the cluster."""
+    """It fails, and goes to the shelf.  A machine keeps a disk that knows the cluster."""
     if len(machine.drives) > 1 and await _may_lose_a_disk(owner):
-        machine.pull(path := dice.pick(_mounted(machine)))
-        owner.has_destroyed_a_disk = True
-        await owner.sleep(dice.pick([0.0, 2.0, 2 * DEAD_AFTER]))
-        machine.plug(path)
+        path = dice.pick(list(machine.drives))
+        machine.pull(path)
+        await owner.sleep(dice.pick([0.0, 2.0, 1.5 * DEAD_AFTER]))
+        owner.replace(machine, path)
+
+
+async def disk_leaves_the_shelf(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """It was replaced or retired."""
+    if owner.shelf:
+        owner.bring_back(dice.pick(owner.shelf))
 
 
 async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -88,7 +105,7 @@ async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> N
             policies = (await client.folders.coding()).policies
             staying = len(await client.operator.nodes()) - 1
         if all(each.policy.scheme.pieces <= staying for each in policies if each.policy):
-            await owner.retire(record.name, dice.pick([1.0, 60.0, 60.0]))
+            await owner.retire(record.name, dice.pick([1.0, 30.0, 30.0]))
 
 
 async def disk_fills(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -115,26 +132,47 @@ async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> N
     for each in owner.machines:
         each.launcher.member_config = ShortLogConfig
         each.start()
-    await owner.sleep(3 * DEAD_AFTER)
+    await owner.until(lambda: all(each.is_announced for each in owner.machines), 3 * DEAD_AFTER)
     async with owner.client() as client:
         await client.backups.make()
     await owner.delete(machine, dice.pick(list(owner.ledger.files)))
     await owner.store(machine, b"newer than the backup")
     await owner.sleep(3.0)
+
     for each in owner.machines:
         each.kill()
-        for files in (drive.files for drive in each.drives.values() if drive.files.exists(f"{ROOT}/{METADATA}")):
+    with owner.ledger.event("the tables are lost"):
+        for _, _, drive in owner.drives():
+            if not drive.files.exists(f"{ROOT}/{METADATA}/tables"):
+                continue
             if dice.chance(0.7):
-                note_damage(files, f"{ROOT}/{METADATA}", "a page fails its check")
+                note_damage(drive.files, f"{ROOT}/{METADATA}", "a page fails its check")
             else:
-                files.remove_tree(f"{ROOT}/{METADATA}/tables")
+                drive.files.remove_tree(f"{ROOT}/{METADATA}/tables")
+    for each in owner.machines:
         each.start()
+
     if dice.chance(0.5):
         await owner.sleep(dice.below(100) / 10)
         machine.cut_power()
         machine.start()
-    await owner.sleep(HEALING)
+    await owner.until(lambda: all(each.is_announced for each in owner.machines), HEALING)
     assert await owner.health(), "the tables were not made anew"
+
+
+async def leadership_moves(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    async with owner.client(machine) as client:
+        seats = await client.membership.members()
+        if others := [each.name for each in seats.members if each.voter and each.alive and each.name != seats.leader]:
+            await client.membership.transfer(dice.pick(others))
+
+
+def redraw_links(owner: Owner, dice: Dice) -> None:
+    """All links work again.  Then one machine may be cut off while it runs on, or only from one other."""
+    owner.switch.heal()
+    victim, *others = dice.shuffled(owner.all_machines)
+    for other in dice.weighted([(others, 6.0), (others[:1], 1.0), ([], 3.0)]):
+        owner.switch.cut(victim.name, other.name)
 
 
 async def machine_joins(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -163,7 +201,7 @@ async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
     machine.cut_power()
     machine.system.mounts.clear()
     if dice.chance(0.2):
-        machine.system.memory.clear()
+        owner.reinstall(machine)
     machine.host.wall_offset = dice.weighted([(0.0, 8.0), (-50 * YEAR, 1.0)])
     machine.start()
     for path in dice.shuffled(machine.drives):
@@ -172,10 +210,38 @@ async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
             await owner.sleep(dice.pick([0.0, 0.0, 1.0, 6.0]))
 
 
-async def owner_recovers(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Too soon, as people do: what is missing comes back later."""
-    if _mounted(machine) and await owner.health(machine) is None:
-        await owner.recover(machine)
+async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Too soon, as people do: what seems to be lost for good comes back later."""
+    if machine.state is None or not machine.usable_drives():
+        return
+    if await owner.health(machine) is None:
+        await _recover_when_told(owner, machine)
+    if await owner.choose(dice.chance(0.5), machine):
+        return
+    if len(list(owner.drives())) + len(owner.shelf) < MAX_DRIVES:
+        await _replace_when_told(owner, machine)
+
+
+async def _recover_when_told(owner: Owner, machine: ServedMachine) -> None:
+    end = owner.world.clock.now + RECOVERY_IS_OFFERED
+    while owner.world.clock.now < end:
+        if await owner.is_told_to_recover(machine):
+            await owner.recover(machine)
+            return
+        if await owner.health(machine):
+            return
+        await owner.sleep(3.0)
+
+
+async def _replace_when_told(owner: Owner, machine: ServedMachine) -> None:
+    away = [path for path in machine.data_paths if not machine.is_mounted(path)]
+    health = await owner.health(machine) if away else None
+    advice = [step for problem in health.problems for step in problem.advice] if health else []
+    for path in away:
+        if any(f"mount an empty disk at {path}." in step.text + step.reason for step in advice):
+            owner.replace(machine, path)
+            await owner.sleep(1.5 * DEAD_AFTER)
+            return
 
 
 async def disks_swap(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -184,26 +250,7 @@ async def disks_swap(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     away = [path for path in machine.drives if not machine.is_mounted(path)]
     machine.system.mounts.clear()
     if dice.chance(0.5):
-        machine.system.memory.clear()
+        owner.reinstall(machine)
     for path in away:
         machine.mount(path)
     machine.start()
-
-
-EVENTS: tuple[tuple[Event, float], ...] = (
-    (disk_fails, 6.0),
-    (disk_returns, 3.0),
-    (disk_is_replaced, 2.0),
-    (disk_is_added, 1.0),
-    (ssd_is_named, 1.5),
-    (disk_is_retired, 2.0),
-    (disk_fills, 1.0),
-    (file_rots, 1.0),
-    (tables_are_lost, 2.0),
-    (machine_joins, 1.0),
-    (process_is_killed, 1.5),
-    (power_is_cut, 1.5),
-    (machine_boots, 3.0),
-    (owner_recovers, 5.0),
-    (disks_swap, 1.5),
-)

@@ -1,13 +1,14 @@
-"""Events that bring the past back: drives are copied, put back to an image, and read on another machine."""
+"""Events that bring the past back: drives are copied, put back to an image, and served by another machine."""
 
 from __future__ import annotations
 
 from attrs import frozen
 
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.events import MAX_DRIVES, YEAR, Event
+from dfs.simulation.serve.events import MAX_DRIVES, YEAR
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.owner import Image, Owner, record_of
+from dfs.simulation.serve.owner import Image, Owner
 from dfs.simulation.world.dice import Dice
 
 
@@ -33,10 +34,15 @@ def _in(image: Image, owner: Owner) -> list[_Place]:
 
 
 async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """All, those of one machine, or any.  Their machines get their memory back too, or keep it."""
+    """All, those of one machine, or any.  Their machines get their memory back too, or keep it.  The outage that was
+    the reason may have left other drives and machines off."""
     places = _in(image := dice.pick(owner.images), owner)
-    some = [place for place in places if dice.chance(0.5)]
-    places = dice.pick([places, [place for place in places if place.machine is machine], some, some])
+    some = [place for place in places if dice.chance(0.5)] or places
+    of_machine = [place for place in places if place.machine is machine]
+    places = dice.weighted([(places, 1.0), (of_machine, 3.0 if len(owner.machines) > 1 else 0.0), (some, 2.0)])
+    for each in owner.machines:
+        if dice.chance(0.2):
+            each.cut_power()
     for each in dict.fromkeys(place.machine for place in places):
         own = [place.path for place in places if place.machine is each]
         owner.put_back(image, each, own, with_memory=dice.chance(0.5))
@@ -56,7 +62,8 @@ async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> 
         machine.mount(path)
         if dice.chance(0.5):
             machine.drives = {path: machine.drives[path], **machine.drives}
-        owner.ledger.is_whole = owner.ledger.has_all_bytes = False
+        owner.ledger.is_whole = False
+        owner.may_need_recovery = True
         machine.start()
 
 
@@ -74,15 +81,17 @@ async def drive_is_lent(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
         each.start()
 
 
-async def owner_chooses(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Between the sides of a fork, or again for a folder that is set aside."""
-    await owner.choose(dice.chance(0.5))
-
-
-EVENTS: tuple[tuple[Event, float], ...] = (
-    (image_is_taken, 3.0),
-    (drives_are_put_back, 9.0),
-    (image_is_plugged, 2.0),
-    (drive_is_lent, 3.0),
-    (owner_chooses, 3.0),
-)
+async def stand_in_recovers(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """A spare machine on the same network serves a clone of a drive, mostly during an outage.  It stays on."""
+    image = dice.pick(owner.images)
+    clones = [files for drive, files in image.drives.items() if (record := record_of(drive)) and record.has_chunks]
+    if owner.stand_ins or not clones:
+        return
+    running = [each for each in owner.machines if each.state is not None and dice.chance(0.8)]
+    for each in running:
+        each.cut_power()
+    stand_in = await owner.start_stand_in(dice.pick(clones))
+    if stand_in.state is not None and dice.chance(0.7):
+        await owner.store(stand_in, dice.content(100))
+    for each in running:
+        each.start()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
@@ -27,6 +27,15 @@ DEAD_AFTER = 8.0
 """Seconds; with TICK and the times of reports, the only settings that are not the defaults.  They keep a run short."""
 
 
+@frozen
+class Lifetimes:
+    """Seconds for which the trash, an abandoned upload and the quarantine last.  The defaults are the product's."""
+
+    trash: float = 7 * 86_400.0
+    upload: float = 86_400.0
+    quarantine: float = 86_400.0
+
+
 class ShortLogConfig(MetaConfig):
     """A member that keeps only the log which a backup or another member needs, as if the run had written much."""
 
@@ -39,7 +48,8 @@ class SimulatedLauncher:
 
     :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
     :ivar running: the servers that were started and are not known to have ended, by the number of their start.
-    :ivar member_config: for the members that start from now on.
+    :ivar member_config: for the members that start from now on.  The same holds for ``lifetimes``.
+    :ivar on_new_host: is called when a server gets a host that was not there before.
     """
 
     path = "key"
@@ -47,6 +57,8 @@ class SimulatedLauncher:
     def __init__(self, machine: SimulatedHost, system: SimulatedSystem) -> None:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
         self.member_config = MetaConfig
+        self.lifetimes = Lifetimes()
+        self.on_new_host: Callable[[], None] = lambda: None
         self._machine, self._system = machine, system
         self._key, self._count = b"", 0
         self._neighbours: Neighbours = {}  # the members of a machine see each other, as those of one process do
@@ -66,12 +78,15 @@ class SimulatedLauncher:
             start.has_ended, start.words = True, f"{requires} is missing"
             return start
         world, host_name = self._machine.world, f"{self._machine.name} {name}"
-        host = world.hosts.get(host_name) or world.host(host_name)
+        if host_name not in world.hosts:
+            world.host(host_name)
+            self.on_new_host()
+        host = world.hosts[host_name]
         host.disk, host.power_cut, host.wall_offset = files, self._machine.power_cut, self._machine.wall_offset
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
         build = partial(_member, self.member_config, self._neighbours) if plugin == "dfs-meta" else _chunk_server
-        node = SimulatedNode(host, partial(build, flags, f"{ROOT}/{folder}", self._key))
+        node = SimulatedNode(host, partial(build, self.lifetimes, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
         return start
@@ -96,21 +111,25 @@ class SimulatedLauncher:
                 start.has_ended, start.words = True, node.fatal[-1] if node.fatal else "its process has ended"
                 del self.running[start.number]
 
+    def members(self) -> list[MetaServer]:
+        """The metadata members that run."""
+        return [node.program for node in self.nodes() if isinstance(node.program, MetaServer)]
+
     def nodes(self) -> list[SimulatedNode]:
         """The servers that run."""
         return [node for _, node in self.running.values() if node.up]
 
 
 def _member(
-    kind: type[MetaConfig], neighbours: Neighbours, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime,
-    disk: IDisk, end: Callable[[str], None],
+    kind: type[MetaConfig], neighbours: Neighbours, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
+    key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None],
 ) -> Program:  # fmt: skip
     config = kind(
         node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
         invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
-        cluster_key=key, store="memory", protect=True, keep_deleted=7 * 86_400.0, tick=TICK, election_ticks=10,
+        cluster_key=key, store="memory", protect=True, keep_deleted=lifetimes.trash, tick=TICK, election_ticks=10,
         heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
-        is_backed_up=True,
+        is_backed_up=True, upload_ttl=lifetimes.upload,
     )  # fmt: skip
     server = MetaServer(config, evolve(runtime, neighbours=neighbours), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
@@ -118,11 +137,12 @@ def _member(
 
 
 def _chunk_server(
-    flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None]
-) -> Program:
+    lifetimes: Lifetimes, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk,
+    end: Callable[[str], None],
+) -> Program:  # fmt: skip
     config = ChunkServerConfig(
         node=flags["node-id"], data=folder, listen=f"tcp:{PORT}", advertise=flags["advertise"],
-        meta=tuple(flags["meta"].split(",")), key=key,
+        meta=tuple(flags["meta"].split(",")), key=key, quarantine=lifetimes.quarantine,
     )  # fmt: skip
     server = ChunkServer(config, runtime, disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`

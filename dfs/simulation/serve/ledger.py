@@ -1,81 +1,207 @@
-"""What was acknowledged, and what must follow from that when drives are copied, put back and lent.
+"""The first check: only an event of the simulator may take the last piece or entry away.
 
-The ledger knows neither runs nor epochs.  Each change leaves a word of its own in the metadata, so a drive holds a
-change if that word is in one of its folders.
+The ledger reads the drives after each operation that may erase something, and before and after each event that takes
+something.  It knows neither runs nor epochs, and nothing of how the product decides to erase.  A drive that has lost
+its key, is retired, or that the owner was told to erase, holds nothing.
+
+The product itself may let two things go:
+
+- The pieces of a deleted file, after the time of the trash.  If a fork was open at the delete, that must have ended.
+- An entry that an event has taken from other drives, and that is left in logs only.  No member knows that it was
+  committed, so Raft may overwrite it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 
-from attrs import define, field
-
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import LOST
-
-RENAMED = ".renamed"
+from dfs.simulation.serve.changes import Change, Kind, ServedState, StoredFile
+from dfs.simulation.serve.drives import Drive
+from dfs.simulation.serve.holdings import DriveReader, Holdings, gives_chunk, gives_file, is_shut_out, together
+from dfs.simulation.world.host import World
 
 Found = Mapping[str, bytes | Exception]
 """Every listed name, with what reading it gave."""
 
 
-@define
-class StoredFile:
-    """:ivar file_id: 0 unless its upload was acknowledged.  The same holds for ``is_renamed`` and ``is_deleted``."""
-
-    content: bytes
-    file_id: int = 0
-    is_renamed: bool = False
-    is_deleted: bool = False
-    may_be_deleted: bool = False
-
-
-@define
 class Ledger:
-    """:ivar files: by the name of their upload.
-    :ivar is_whole: nobody has typed `--recover` or served a drive that was put back, so no change may be missing.
-    :ivar has_all_bytes: no drive was put back.
-    :ivar unsettled: changes after which a machine failed within a moment, so that no member may know them committed.
-    :ivar given_up: changes that were on the drives when the owner chose a state.
+    """What was acknowledged, and where it lies.
+
+    :param drives: gives the drives that are plugged in anywhere, mounted or not.
+    :param is_in_open_fork: tells whether a leader that has applied a change has an open fork.
+    :ivar files: by the name of their upload.
+    :ivar is_whole: nobody has typed `--recover` or served a drive that was put back, so there can be no fork.
+    :ivar thinned: for a change, the latest event that took its entry from a drive.
+    :ivar taken: for a file, the event after which the drives could not give it any more.
+    :ivar given_up: for a change, the command by which the owner chose a state without it.
     """
 
-    files: dict[str, StoredFile] = field(factory=dict)
-    is_whole: bool = True
-    has_all_bytes: bool = True
-    unsettled: set[str] = field(factory=set)
-    given_up: set[str] = field(factory=set)
+    def __init__(
+        self, world: World, drives: Callable[[], Iterable[Drive]], is_in_open_fork: Callable[[Change], bool]
+    ) -> None:
+        self.files: dict[str, StoredFile] = {}
+        self.changes: list[Change] = []
+        self.is_whole = True
+        self.thinned: dict[Change, str] = {}
+        self.taken: dict[StoredFile, str] = {}
+        self.given_up: dict[Change, str] = {}
+        self.violations: list[str] = []
+        self._world = world
+        self._drives = drives
+        self._is_in_open_fork = is_in_open_fork
+        self._reader = DriveReader()
+        self._held: dict[Drive, Holdings] = {}
+        self._is_audit_due = False
 
-    def changes(self) -> list[str]:
-        """The words of the uploads and renames that were acknowledged, and that no delete has followed."""
-        kept = {name: file for name, file in self.files.items() if file.file_id and not file.may_be_deleted}
-        return [*kept, *(name + RENAMED for name, file in kept.items() if file.is_renamed)]
+    # ---- what the drives hold
 
-    def missing(self, names: Collection[str]) -> list[str]:
-        """The changes that a listing lacks."""
-        return [word for word in self.changes() if not any(word in name for name in names)]
+    def holdings(self, drives: Iterable[Drive]) -> Holdings:
+        """What these drives hold now."""
+        return together(map(self._read, drives))
 
-    def silently_missing(self, names: Collection[str], held: Container[str]) -> list[str]:
-        """Those of them that the drives hold, and that the owner has not chosen against."""
-        return [word for word in self.missing(names) if word in held and word not in self.given_up | self.unsettled]
+    def _read(self, drive: Drive) -> Holdings:
+        return Holdings() if is_shut_out(drive) else self._reader.read(drive, self.changes)
 
-    def violations(self, found: Found, on_disk: Container[bytes]) -> Iterator[str]:
-        """Of a cluster at rest, with no fork open.
+    def _read_all(self) -> dict[Drive, Holdings]:
+        held = {}
+        for drive in self._drives():
+            drive.on_erasure = self._audit_soon
+            held[drive] = self._read(drive)
+        return held
 
-        :param on_disk: the contents of which a whole copy lies on the drives.
-        """
+    def acknowledge(self, change: Change) -> None:
+        self._world.note(f"acknowledged: {change}")
+        self.changes.append(change)
+        self.audit()
+
+    # ---- the rule
+
+    def _audit_soon(self) -> None:
+        """The operation has not happened yet, and it may be one of several that belong together."""
+        if not self._is_audit_due:
+            self._is_audit_due = True
+            self._world.clock.callLater(0, self.audit)
+
+    def audit(self) -> None:
+        """Blame the product for whatever has gone since the drives were last read."""
+        self._is_audit_due = False
+        before = self._held
+        self._held = self._read_all()
+        self._blame(before, together(self._held.values()), "erased")
+
+    def check_advice_to_erase(self, drive: Drive) -> None:
+        """The owner was just told to erase this drive, so the others must have all that it holds."""
+        self.audit()
+        others = together(held for each, held in self._held.items() if each is not drive)
+        self._blame(self._held, others, "advised erasing")
+
+    def _blame(self, before: Mapping[Drive, Holdings], left: Holdings, deed: str) -> None:
+        applied_before = together(before.values()).applied
+        for drive, held in before.items():
+            how = f"shut out {drive.name} with" if is_shut_out(drive) else f"{deed}, on {drive.name},"
+            for change in self.changes:
+                is_gone = change in held.entries and change not in left.entries
+                is_unknown_to_raft = change in self.thinned and change not in applied_before
+                if is_gone and not is_unknown_to_raft:
+                    self._report(f"dfs {how} the last entry of {change}")
+
+            gone = held.pieces - left.pieces
+            for file in self.files.values() if gone else ():
+                chunks = {chunk_of(index) for file_id, index in gone if file_id == file.file_id}
+                is_needed = not all(gives_chunk(left.pieces, file.file_id, chunk) for chunk in chunks)
+                if is_needed and not self._may_go(file):
+                    self._report(f"dfs {how} a last piece of {file.name}")
+
+    def _may_go(self, file: StoredFile) -> bool:
+        if file.kept_until is None or self._world.clock.now < file.kept_until:
+            return False
+        if file.is_deleted_in_fork:
+            deletes = (each for each in self.changes if each.file is file and each.kind is Kind.DELETE)
+            return not any(map(self._is_in_open_fork, deletes))
+        return True
+
+    def _report(self, violation: str) -> None:
+        self._world.note(f"VIOLATION {violation}")
+        if violation not in self.violations:
+            self.violations.append(violation)
+
+    # ---- events
+
+    @contextmanager
+    def event(self, name: str) -> Iterator[None]:
+        """Whatever leaves the drives in this block is taken by the event.  No virtual time may pass in it."""
+        self.audit()
+        yield
+        self.excuse(name)
+
+    def excuse(self, event: str) -> None:
+        """Whatever has gone since the drives were last read was taken by this event."""
+        before = self._held
+        self._held = self._read_all()
+        for drive, held in before.items():
+            now = self._held.get(drive, Holdings())
+            for change in (held.entries - now.entries) | (held.applied - now.applied):
+                self.thinned[change] = event
+
+        lost = together(before.values()).replicas
+        left = together(self._held.values()).replicas
+        lost -= left
+        for file in self.files.values():
+            if any(file_id == file.file_id for file_id, _ in lost) and not gives_file(left, file):
+                self.taken[file] = event
+
+    def end_trash(self) -> None:
+        """Full drives have ended the trash early."""
+        for file in self.files.values():
+            if file.may_be_deleted:
+                file.kept_until = self._world.clock.now
+
+    def end_forks(self) -> None:
+        """The owner has chosen.  A fork that opens later does not protect what was deleted in an earlier one."""
+        for file in self.files.values():
+            file.is_deleted_in_fork = False
+
+    # ---- the end
+
+    def check_end(self, state: ServedState, found: Found) -> None:
+        """Of a cluster at rest, with all its drives mounted and no fork open."""
+        self.audit()
+        held = together(self._held.values())
         for name, content in found.items():
-            file = next((file for own, file in self.files.items() if own in name), None)
-            if file is None:
-                yield from [] if name.startswith(LOST) else [f"{name} is listed, but nobody has stored it"]
-            elif file.is_deleted and self.is_whole:
-                yield f"{name} is back after it was deleted"
-            elif not isinstance(content, Exception):
-                yield from [] if content == file.content else [f"{name} has other bytes than were stored"]
-            elif (self.has_all_bytes or file.content in on_disk) and not file.may_be_deleted:
-                yield f"{name} cannot be read: {content}"
-        for word in self.missing(found):
-            is_upload = word in self.files
-            if self.is_whole or (is_upload and (self.has_all_bytes or self.files[word].content in on_disk)):
-                yield f"{word} is lost"
+            self._check_file(name, content, held)
+
+        for change in self.changes:
+            if not change.is_shown_by(state) and not self._may_be_missing(change, state, held):
+                where = "a drive holds it" if change in held.entries else "no drive holds its entry"
+                self._report(f"{change} is not served, and {where}")
+
         ids = [file.file_id for file in self.files.values() if file.file_id]
         if len(set(ids)) < len(ids):
-            yield "a file id was issued twice"
+            self._report("a file id was issued twice")
+
+    def _check_file(self, name: str, content: bytes | Exception, held: Holdings) -> None:
+        file = next((file for file in self.files.values() if file.name in name), None)
+        if file is None:
+            if not name.startswith(LOST):
+                self._report(f"{name} is listed, but nobody has stored it")
+        elif isinstance(content, Exception):
+            if not self._has_lost_its_bytes(file, held):
+                self._report(f"{name} cannot be read: {content}")
+        elif content != file.content:
+            self._report(f"{name} has other bytes than were stored")
+
+    def _has_lost_its_bytes(self, file: StoredFile, held: Holdings) -> bool:
+        """Whether the drives cannot give the file, for a reason that the rule allows."""
+        if not file.file_id:  # the ledger cannot tell its pieces
+            return not self.is_whole
+        return not gives_file(held.replicas, file) and (file in self.taken or self._may_go(file))
+
+    def _may_be_missing(self, change: Change, state: ServedState, held: Holdings) -> bool:
+        if change.kind is Kind.UPLOAD and change.file is not None:  # whichever state is chosen gets the other's files
+            return self._has_lost_its_bytes(change.file, held)
+        if change.kind is Kind.RENAME and not state.lists(change.subject):
+            return True  # the check of its upload tells
+        return change in self.given_up or (change in self.thinned and change not in held.applied)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
@@ -9,13 +12,14 @@ from dfs.client.errors import DFSError
 from dfs.client.logins import Login
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed
+from dfs.runtime.interfaces import Runtime
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine, ServeOptions
 from dfs.serve.peers import Peers
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 from dfs.serve.steward import Steward, View
-from dfs.simulation.serve.drives import Drive, SimulatedSystem
+from dfs.simulation.serve.drives import Drive, DriveThreads, SimulatedSystem
 from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
 from dfs.simulation.world.host import World
 
@@ -30,6 +34,7 @@ class ServedMachine:
     :ivar hints: the addresses of --meta.
     :ivar state: of the latest start, while it runs.
     :ivar told: all that `dfs serve` has said here.
+    :ivar on_message: is called with each line of that.
     :ivar refusals: the messages with which it has ended.
     :ivar defects: the failures with which it should not have ended.
     """
@@ -50,7 +55,9 @@ class ServedMachine:
         self.told: list[str] = []
         self.refusals: list[str] = []
         self.defects: list[Failure] = []
+        self.on_message: Callable[[str], None] = lambda message: None
         self._made = 0
+        self._told_before_start = 0
 
     # ---- drives
 
@@ -61,6 +68,23 @@ class ServedMachine:
         self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host)
         self.mount(path)
         return path
+
+    def attach(self, drive: Drive) -> str:
+        """Mount a drive that was used before at a new path.  Returns the path."""
+        path = self.plug()
+        self.drives[path] = drive
+        self.mount(path)
+        return path
+
+    def detach(self, path: str) -> Drive:
+        """Take the drive out.  The next start does not name its path."""
+        self.system.mounts.pop(path, None)
+        return self.drives.pop(path)
+
+    def usable_drives(self) -> list[Drive]:
+        """Those that are named at a start, are mounted, and do not hang."""
+        named = self.data_paths if self.leaves_out else self.drives
+        return [self.drives[path] for path in named if self.is_mounted(path) and not self.drives[path].hangs]
 
     @property
     def data_paths(self) -> list[str]:
@@ -80,6 +104,11 @@ class ServedMachine:
 
     # ---- the process
 
+    @property
+    def log(self) -> list[str]:
+        """What `dfs serve` has said since its latest start."""
+        return self.told[self._told_before_start :]
+
     def start(
         self, recover: bool = False, is_new: bool = False, invitation: Login | None = None, base: str = ""
     ) -> None:
@@ -95,12 +124,15 @@ class ServedMachine:
         options = ServeOptions(
             paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
         )
-        self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
-        serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
+        self._told_before_start = len(self.told)
+        runtime = evolve(self.host.runtime, threads=DriveThreads(self.host.runtime.threads, self.system))
+        self.state = state = Machine(options, runtime, self._tell, self.system)
+        serving = Deferred.fromCoroutine(self._serve(state, runtime, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]
 
-    async def _serve(self, state: Machine, recover: bool, is_new: bool, invitation: Login | None) -> None:
-        runtime = self.host.runtime
+    async def _serve(
+        self, state: Machine, runtime: Runtime, recover: bool, is_new: bool, invitation: Login | None
+    ) -> None:
         is_there = await state.find_disks()
         if recover and not is_there:
             raise CommandFailed("none of these folders is a disk of a cluster")
@@ -133,6 +165,7 @@ class ServedMachine:
     def _tell(self, sentence: str) -> None:
         self.host.world.note(f"{self.name} says: {sentence}")
         self.told.append(sentence)
+        self.on_message(sentence)
 
     def kill(self) -> None:
         """kill -9 of `dfs serve`, with which its servers end."""

@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from string import ascii_lowercase
 
 from attrs import frozen
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.admin.invitations import make_invitation
 from dfs.client.admin.rebuild import Rebuild, Settings
@@ -17,18 +18,28 @@ from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.client.health.answer import Problem
 from dfs.client.logins import Login
+from dfs.metaserver.tables import schema
 from dfs.protocol.messages import NodeChange, ProblemKind
-from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA, disk_of
-from dfs.serve.record import DiskRecord, decode
-from dfs.simulation.cluster.disk_view import peek, write_file
+from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState
+from dfs.raft.survivor import epoch_of
+from dfs.runtime.local_cluster import disk_of
+from dfs.serve.record import DiskRecord
+from dfs.simulation.cluster.disk_view import write_file
+from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.ledger import RENAMED, Ledger, StoredFile
+from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.launcher import Lifetimes
+from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.serve.served import ServedCheck
+from dfs.simulation.serve.switch import Switch
 from dfs.simulation.world.disk import SimulatedDisk
-from dfs.simulation.world.host import World
+from dfs.simulation.world.host import SimulatedHost, World
 
-PATIENCE = 5.0
+__all__ = ["SETTLED", "Image", "Owner", "Shelved", "record_of"]
+
+CLIENT_TIMEOUT = 5.0
+LOOK_TIMEOUT = 1.5
 SETTLED = 2.0
 """Seconds after which each member has recorded that a change is committed."""
 
@@ -37,6 +48,8 @@ OUTCOMES = (
     "the tables on",
 )  # fmt: skip
 """How the last sentence of a recovery begins."""
+
+ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
 @frozen
@@ -47,32 +60,82 @@ class Image:
     memories: Mapping[ServedMachine, Mapping[str, str]]
 
 
-def record_of(drive: Drive) -> DiskRecord | None:
-    for name in (DISK_FILE, f"{DISK_FILE}.copy"):
-        with suppress(ValueError):
-            return decode(peek(drive.files, f"{ROOT}/{name}") or b"")
-    return None
+@frozen
+class Shelved:
+    """A drive that was taken out of a machine, and can come back."""
+
+    machine: ServedMachine
+    drive: Drive
 
 
 def _is_outcome(sentence: str) -> bool:
     return sentence.startswith(OUTCOMES)
 
 
+def _last_operation(client: Client) -> bytes:
+    """The bytes that name the client's latest request for a change."""
+    with client._context.session.operation() as following:
+        return following.session + (following.sequence - 1).to_bytes(8, "big")
+
+
 class Owner:
+    """Types commands, and enters what was acknowledged into the ledger.
+
+    :ivar machines: those of the cluster.
+    :ivar stand_ins: other machines that serve a drive or a clone of one, for a while.
+    :ivar shelf: the drives that were replaced or retired.
+    :ivar retiring: the names of the disks for which `dfs retire` was typed.
+    :ivar may_need_recovery: an event has taken members away, so the rest may never find a leader.
+    :ivar settles: once there is an image, a change is followed by a pause in which all members apply it.
+    """
+
     def __init__(self, world: World) -> None:
-        self.world, self.ledger = world, Ledger()
+        self.world = world
+        self.ledger = Ledger(world, self._plugged_drives, self._is_in_open_fork)
+        self.served = ServedCheck(self.ledger)
+        self.switch = Switch(world)
+        self.lifetimes = Lifetimes()
         self.machines: list[ServedMachine] = []
+        self.stand_ins: list[ServedMachine] = []
+        self.shelf: list[Shelved] = []
         self.images: list[Image] = []
-        self.has_destroyed_a_disk = False
+        self.users: list[str] = []
+        self.retiring: set[str] = set()
+        self.may_need_recovery = False
+        self.has_chosen = False
+        self.has_started_a_clone = False
+        self.settles = True
+        self._joining: list[ServedMachine] = []
         self._host = world.host("owner")
         self._login: Login | None = None
         self._names = (f"nas{letter}" for letter in ascii_lowercase)  # also a machine that has left keeps its name
+
+    @property
+    def all_machines(self) -> list[ServedMachine]:
+        return [*self.machines, *self.stand_ins]
 
     def drives(self) -> Iterator[tuple[ServedMachine, str, Drive]]:
         return ((machine, path, drive) for machine in self.machines for path, drive in machine.drives.items())
 
     def records(self) -> Iterator[DiskRecord]:
         return filter(None, (record_of(drive) for _, _, drive in self.drives()))
+
+    def data_drives(self) -> list[Drive]:
+        """Those that machines serve now."""
+        served = ((machine, path) for machine in self.machines if machine.state for path in machine.data_paths)
+        return [machine.drives[path] for machine, path in served if machine.is_mounted(path)]
+
+    def _plugged_drives(self) -> list[Drive]:
+        return [drive for machine in (*self.all_machines, *self._joining) for drive in machine.drives.values()]
+
+    def _is_in_open_fork(self, change: Change) -> bool:
+        """Whether a leader has applied the change, and has an open fork."""
+        for member in (member for machine in self.all_machines for member in machine.launcher.members()):
+            tables = member._machine
+            if member._leadership is not None and tables is not None and tables.open_forks:
+                if tables.store.get(schema.ANSWERS.prefix() + change.operation) is not None:
+                    return True
+        return False
 
     async def sleep(self, seconds: float) -> None:
         done: Deferred[None] = Deferred()
@@ -85,104 +148,68 @@ class Owner:
             await self.sleep(0.25)
         return bool(condition())
 
+    # ---- looking
+
+    def _shell(self, machine: ServedMachine | None) -> SimulatedHost:
+        """Where a command runs.  One that is typed on a machine shares that machine's cuts."""
+        if machine is None:
+            return self._host
+        name = f"{machine.name} shell"
+        if name not in self.world.hosts:
+            self.world.host(name)
+            self.switch.apply()
+        return self.world.hosts[name]
+
     @asynccontextmanager
-    async def client(self, at: ServedMachine | None = None) -> AsyncIterator[Client]:
+    async def client(self, at: ServedMachine | None = None, timeout: float = CLIENT_TIMEOUT) -> AsyncIterator[Client]:
         """With the login that this machine has saved, or the first that runs.  Raises DFSError."""
         states = [each.state for each in ([at] if at else self.machines) if each.state and each.state.in_use()]
         self._login = login = states[0].login if states else self._login
         assert login is not None
-        options = ClientOptions(patience=PATIENCE, idle_timeout=5.0, state_folder="/state", login=login)
-        host = self._host
+        options = ClientOptions(patience=timeout, idle_timeout=5.0, state_folder="/state", login=login)
+        host = self._shell(at)
         async with connect(login.meta, runtime=host.runtime, disk=host.disk, options=options) as client:
             yield client
 
-    async def health(self, at: ServedMachine | None = None) -> Health | None:
-        """None without a leader."""
+    async def status(self, at: ServedMachine | None = None) -> Health | None:
+        """What `dfs status` shows, also without a leader."""
         with suppress(DFSError):
             async with self.client(at) as client:
-                health = await client.monitor.health()
-                return health if health.is_serving else None
+                return await client.monitor.health()
         return None
 
-    async def problems(self, kind: ProblemKind) -> list[Problem]:
-        health = await self.health()
+    async def health(self, at: ServedMachine | None = None) -> Health | None:
+        """None without a leader."""
+        health = await self.status(at)
+        return health if health and health.is_serving else None
+
+    async def problems(self, kind: ProblemKind, at: ServedMachine | None = None) -> list[Problem]:
+        health = await self.health(at)
         return [problem for problem in health.problems if problem.kind is kind] if health else []
 
-    async def reunite(self) -> bool:
-        """Follow the advice for a split brain, if any machine shows one.  Returns whether a machine was started."""
-        for machine in self.machines if len(self.machines) > 1 else ():
-            health = await self.health(machine) if machine.state else None
-            for problem in health.problems if health else ():
-                if problem.kind is ProblemKind.SPLIT_BRAIN:
-                    (stray,) = (each for each in self.machines if each.host.ip == problem.subject)
-                    if (hints := tuple(re.findall(r"--meta (\S+)`", problem.advice[0].text))) != stray.hints:
-                        stray.hints = hints
-                        stray.start()
-                        return True
-        return False
+    async def served_state(self, client: Client) -> ServedState:
+        """Raises DFSError."""
+        names = tuple([info.name async for info in client.list("")])
+        accounts = await client.users.list() if self.users else []
+        has_key = {account.user.name: bool(account.keys) for account in accounts}
+        return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
 
-    # ---- files
+    async def look_around(self) -> list[ServedMachine]:
+        """Check what each machine serves.  Returns those that serve anything."""
+        machines = [machine for machine in self.all_machines if machine.state and machine.state.in_use()]
+        looks = [Deferred.fromCoroutine(self._look_at(machine)) for machine in machines]
+        serves = await gatherResults(looks, consumeErrors=True)
+        return [machine for machine, does in zip(machines, serves, strict=True) if does]
 
-    async def store(self, at: ServedMachine, content: bytes) -> bool:
-        """Returns whether it was acknowledged."""
-        name = f"files/{len(self.ledger.files):02}"
-        self.ledger.files[name] = file = StoredFile(content)
-        write_file(self._host.disk, path := f"/{name}", content)
-        members = self._members()
-        with suppress(DFSError):
-            async with self.client(at) as client:
-                file.file_id = (await client.upload(path, name)).file_id
-            await self._settle(name)
-            if self.images and not members <= self._members():  # one that has left may hold the name, but no commit
-                self.ledger.unsettled.add(name)
-        return bool(file.file_id)
-
-    def _members(self) -> set[str]:
-        return {name for machine in self.machines if machine.state for name in machine.state.notes.members}
-
-    async def rename(self, at: ServedMachine, name: str) -> None:
-        """A change that no chunk knows of."""
-        with suppress(DFSError):
-            async with self.client(at) as client:
-                await client.stat(name)  # a refused command would leave its words in the log
-                await client.rename(name, name + RENAMED)
-            self.ledger.files[name].is_renamed = True
-            await self._settle(name + RENAMED)
-
-    async def delete(self, at: ServedMachine, name: str) -> None:
-        with suppress(DFSError):
-            async with self.client(at) as client:
-                file = self.ledger.files[name]
-                await client.stat(name)
-                file.may_be_deleted = True
-                await client.delete(name)
-                file.is_deleted = True
-
-    async def _settle(self, change: str) -> None:
-        """Only where drives are put back, because elsewhere a fault right after a change must lose nothing."""
-        if self.images:
-            states = [machine.state for machine in self.machines]
-            await self.sleep(SETTLED)
-            if states != [machine.state for machine in self.machines]:
-                self.ledger.unsettled.add(change)
-
-    def held(self, drives: Iterable[Drive]) -> set[str]:
-        """The changes that the metadata on these drives holds."""
-        words = [word.encode() for word in self.ledger.changes()]
-        return {word.decode() for drive in drives for word in drive.holds(METADATA, words)}
-
-    def mounted(self) -> list[Drive]:
-        return [drive for machine, path, drive in self.drives() if machine.is_mounted(path)]
-
-    def data_drives(self) -> list[Drive]:
-        """Those that machines serve now."""
-        served = ((machine, path) for machine in self.machines if machine.state for path in machine.data_paths)
-        return [machine.drives[path] for machine, path in served if machine.is_mounted(path)]
-
-    def on_disk(self, drives: Iterable[Drive]) -> set[bytes]:
-        """The contents of which these drives have a whole copy."""
-        contents = [file.content for file in self.ledger.files.values()]
-        return {content for drive in drives for content in drive.holds(CHUNKS, contents)}
+    async def _look_at(self, machine: ServedMachine) -> bool:
+        changes = list(self.ledger.changes)
+        try:
+            async with self.client(machine, LOOK_TIMEOUT) as client:
+                state = await self.served_state(client)
+        except DFSError:
+            return False
+        self.served.observe(machine, state, changes)
+        return True
 
     async def names(self) -> list[str]:
         """Raises DFSError."""
@@ -192,7 +219,7 @@ class Owner:
     async def erased(self) -> list[str]:
         """The files that were deleted, and that the trash lacks.  Raises DFSError."""
         async with self.client() as client:
-            kept = {each.info.name async for each in client.trash()}
+            kept = {each.info.name.removesuffix(RENAMED) async for each in client.trash()}
         return [name for name, file in self.ledger.files.items() if file.is_deleted and name not in kept]
 
     async def read_all(self, client: Client) -> dict[str, bytes | Exception]:
@@ -204,7 +231,106 @@ class Owner:
                 found[name] = error
         return found
 
-    # ---- machines and disks
+    def held(self, drives: Iterable[Drive]) -> set[str]:
+        """The names of the uploads and renames whose entries these drives hold."""
+        entries = self.ledger.holdings(drives).entries
+        uploads = {each.subject for each in entries if each.kind is Kind.UPLOAD}
+        return uploads | {each.subject + RENAMED for each in entries if each.kind is Kind.RENAME}
+
+    # ---- changes
+
+    def _new_file(self, content: bytes) -> StoredFile:
+        name = f"files/{len(self.ledger.files):02}"
+        self.ledger.files[name] = StoredFile(name, content)
+        return self.ledger.files[name]
+
+    async def store(self, at: ServedMachine, content: bytes) -> bool:
+        """Returns whether it was acknowledged."""
+        file = self._new_file(content)
+        path = f"/{file.name}"
+        write_file(self._shell(at).disk, path, content)
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                file.file_id = (await client.upload(path, file.name)).file_id
+                self._acknowledge(client, Kind.UPLOAD, file.name)
+            await self._settle()
+        return bool(file.file_id)
+
+    async def store_slowly(self, at: ServedMachine, content: bytes, seconds: float) -> bool:
+        """Upload a stream that stalls before its last chunk.  Returns whether it was acknowledged."""
+        file = self._new_file(content)
+        file.chunks = -(-len(content) // MIN_CHUNK_SIZE)
+
+        async def stream() -> AsyncIterator[bytes]:
+            yield content[:-1]
+            await self.sleep(seconds)
+            yield content[-1:]
+
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                file.file_id = (await client.upload(stream(), file.name, chunk_size=MIN_CHUNK_SIZE)).file_id
+                self._acknowledge(client, Kind.UPLOAD, file.name)
+        return bool(file.file_id)
+
+    async def rename(self, at: ServedMachine, name: str) -> None:
+        """A change that no chunk knows of."""
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                await client.rename(name, name + RENAMED)
+                self.ledger.files[name].is_renamed = True
+                self._acknowledge(client, Kind.RENAME, name)
+            await self._settle()
+
+    async def delete(self, at: ServedMachine, name: str) -> None:
+        file = self.ledger.files[name]
+        present_name = name + RENAMED if file.is_renamed else name
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                await client.stat(present_name)
+                was_forked = bool((await client.monitor.lineage()).open_forks)
+                if file.kept_until is None:
+                    file.kept_until = self.world.clock.now + at.launcher.lifetimes.trash
+                    file.is_deleted_in_fork = was_forked
+                await client.delete(present_name)
+                file.is_deleted = True
+                self._acknowledge(client, Kind.DELETE, name)
+
+    async def add_user(self, at: ServedMachine) -> None:
+        name = f"user{len(self.users)}"
+        self.users.append(name)
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                await client.users.add(name)
+                self._acknowledge(client, Kind.NEW_KEY, name)
+
+    async def revoke(self, at: ServedMachine, name: str) -> None:
+        with suppress(DFSError):
+            async with self.client(at) as client:
+                if (await client.users.get(name)).keys:
+                    await client.users.revoke(name)
+                    self._acknowledge(client, Kind.REVOCATION, name)
+
+    def _acknowledge(self, client: Client, kind: Kind, subject: str) -> None:
+        self.ledger.acknowledge(Change(kind, subject, _last_operation(client), self.ledger.files.get(subject)))
+
+    async def _settle(self) -> None:
+        """Only where drives are put back, because elsewhere a fault right after a change must lose nothing."""
+        if self.images and self.settles:
+            await self.sleep(SETTLED)
+
+    # ---- machines
+
+    def _new_machine(self, name: str) -> ServedMachine:
+        machine = ServedMachine(self.world, name)
+        machine.launcher.lifetimes = self.lifetimes
+        machine.launcher.on_new_host = self.switch.apply
+        machine.on_message = partial(self._read_message, machine)
+        return machine
+
+    def _read_message(self, machine: ServedMachine, message: str) -> None:
+        advice = ADVICE_TO_ERASE.search(message)
+        if advice is not None and advice[1] in machine.drives:
+            self.ledger.check_advice_to_erase(machine.drives[advice[1]])
 
     async def add_machine(self, disks: int, has_ssd: bool = False) -> None:
         """Raises DFSError."""
@@ -212,56 +338,119 @@ class Owner:
         if self.machines:
             async with self.client() as client:
                 invitation = await make_invitation(client.users, self._host.runtime)
-        machine = ServedMachine(self.world, next(self._names))
+        machine = self._new_machine(next(self._names))
         for _ in range(disks):
             machine.plug()
         machine.metadata = machine.plug() if has_ssd else ""
+
+        self._joining.append(machine)
         machine.start(is_new=True, invitation=invitation)
         await self.until(lambda: machine.is_announced or machine.state is None, 60.0)
+        self._joining.remove(machine)
         if any(map(record_of, machine.drives.values())):
             self.machines.append(machine)
+        else:
+            machine.cut_power()
+
+    def reinstall(self, machine: ServedMachine) -> None:
+        """The machine's system is new, so it remembers nothing."""
+        machine.system.memory.clear()
+        self.served.forget(machine)
+
+    # ---- commands that status or the log prints
 
     async def recover(self, machine: ServedMachine, base: str = "") -> None:
         """`dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command follows."""
-        ledger, told, refusals = self.ledger, len(machine.told), len(machine.refusals)
-        own = [drive for path, drive in machine.drives.items() if machine.is_mounted(path)]
-        was_whole, ledger.is_whole, held = ledger.is_whole, False, self.held(self.mounted() if base else own)
+        self.world.note(f"the owner recovers on {machine.name} {base}")
+        ledger = self.ledger
+        refusals = len(machine.refusals)
+        was_whole = ledger.is_whole
+        ledger.is_whole = False
+        self.served.review()
+        if base:
+            self.has_chosen = True
+            self.served.forget_all()
+            ledger.end_forks()
+        drives = [drive for each in self.all_machines for drive in each.usable_drives()]
+        offered = ledger.holdings(drives).entries if base else set()
+
         machine.start(recover=True, base=base)
-        await self.until(lambda: any(map(_is_outcome, machine.told[told:])) or machine.state is None, 120.0)
-        if len(machine.refusals) == refusals:
-            with suppress(DFSError):
-                async with self.client(machine) as client:
-                    held &= {*ledger.missing([info.name async for info in client.list("")])}
-            ledger.given_up |= held
-        else:
+        await self.until(lambda: any(map(_is_outcome, machine.log)) or machine.state is None, 120.0)
+        if len(machine.refusals) > refusals:
             ledger.is_whole = was_whole and "the recovery failed" not in machine.refusals[-1]
             machine.start()
+        elif base:
+            await self._give_up(machine, offered, f"--from {base} on {machine.name}")
 
-    async def choose(self, other_side: bool) -> bool:
-        """Type one of the commands that the problem of a fork shows.  Returns whether there was such a problem."""
-        forks = await self.problems(ProblemKind.FORKED)
+    async def _give_up(self, machine: ServedMachine, offered: set[Change], command: str) -> None:
+        """Those of the changes are given up that the chosen state lacks."""
+        held_here = self.ledger.holdings(machine.usable_drives()).entries
+        lacking = offered - held_here
+        with suppress(DFSError):
+            async with self.client(machine) as client:
+                state = await self.served_state(client)
+            lacking = {change for change in offered if not change.is_shown_by(state)}
+        self.ledger.given_up |= dict.fromkeys(lacking, command)
+
+    async def is_told_to_recover(self, machine: ServedMachine) -> bool:
+        """Whether the machine has no leader, and status or its log prints `dfs serve --recover`."""
+        if machine.state is None:
+            return False
+        status = await self.status(machine) if machine.state.in_use() else None
+        if status is not None and status.is_serving:
+            return False
+        steps = [step for problem in status.problems for step in problem.advice] if status else []
+        for step in steps:
+            if any("--recover" in command for command in step.commands) and self._named_in(step.text) is machine:
+                return True
+        return any("dfs serve --recover" in line for line in machine.log)
+
+    def _named_in(self, text: str) -> ServedMachine | None:
+        """The machine on which a step is to be taken."""
+        for machine in self.all_machines:
+            if re.search(rf" on ({machine.name}|{re.escape(machine.host.ip)})\b", text):
+                return machine
+        return None
+
+    async def choose(self, other_side: bool, at: ServedMachine | None = None) -> bool:
+        """Type one of the commands that the problem of a fork shows.  Returns whether there was such a command."""
+        forks = await self.problems(ProblemKind.FORKED, at)
         steps = [step for fork in forks for step in fork.advice if step.commands and "--recover" in step.commands[0]]
         if not steps:
             return False
         step = steps[-1 if other_side else 0]
         base = step.commands[0][step.commands[0].index("--from") + 1]
-        named = [each for each in self.machines if f" on {each.name}" in step.text or each.host.ip in step.text]
-        machine = (named or self.machines)[0]
+        machine = self._named_in(step.text) or at or self.machines[0]
         await self.recover(machine, base.replace(ROOT, machine.metadata))  # a member tells its path as it sees it
         return True
 
+    async def reunite(self) -> bool:
+        """Follow the advice for a split brain, if any machine shows one.  Returns whether a machine was started."""
+        for machine in self.machines if len(self.machines) > 1 else ():
+            for problem in await self.problems(ProblemKind.SPLIT_BRAIN, machine) if machine.state else ():
+                hints = tuple(re.findall(r"--meta (\S+)`", problem.advice[0].text))
+                for stray in self.machines:
+                    if stray.host.ip == problem.subject and hints != stray.hints:
+                        stray.hints = hints
+                        stray.start()
+                        return True
+        return False
+
     async def rebuild(self) -> None:
         """`dfs rebuild`.  Raises DFSError."""
+        self.world.note("the owner rebuilds")
+        self.served.forget_all()
         state = next(machine.state for machine in self.machines if machine.state)
         async with self.client() as client:
             nodes = await client.operator.nodes()
         addresses = tuple(node.address for node in nodes if node.state not in (NodeState.DEAD, NodeState.SUSPECT))
-        settings = Settings(state.key, state.addresses, addresses, False, True, PATIENCE)
+        settings = Settings(state.key, state.addresses, addresses, False, True, CLIENT_TIMEOUT)
         await Rebuild(self._host.runtime, settings, lambda finding: None).run()
 
     # ---- the past
 
     def take_image(self) -> Image:
+        self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
         self.images.append(Image(drives, {machine: dict(machine.system.memory) for machine in self.machines}))
         return self.images[-1]
@@ -270,31 +459,89 @@ class Owner:
         """The machine is off afterwards."""
         machine.cut_power()
         self.world.note(f"put back {machine.name}: {paths}, {'with' if with_memory else 'without'} its memory")
-        for path in paths:
-            machine.drives[path].put_back(image.drives[machine.drives[path]])
-            machine.mount(path)
+        with self.ledger.event(f"drives of {machine.name} are put back"):
+            for path in paths:
+                machine.drives[path].put_back(image.drives[machine.drives[path]])
+                machine.mount(path)
         if with_memory:
-            machine.system.memory = dict(image.memories[machine])
-        self.ledger.is_whole = self.ledger.has_all_bytes = False
+            self.reinstall(machine)
+            machine.system.memory.update(image.memories.get(machine, {}))
+        self.ledger.is_whole = False
+        self.may_need_recovery = True
+
+    async def start_stand_in(self, drive: Drive | SimulatedDisk, clock_error: float = 0.0) -> ServedMachine:
+        """Another machine on the same network serves a drive, or a clone of an image, with `--recover`."""
+        stand_in = self._new_machine(f"spare{next(self._names)}")
+        stand_in.host.wall_offset = clock_error
+        path = stand_in.plug()
+        if isinstance(drive, Drive):
+            stand_in.drives[path] = drive
+        else:
+            stand_in.drives[path].put_back(drive)
+            self.has_started_a_clone = True
+        stand_in.mount(path)
+        self.stand_ins.append(stand_in)
+        self.ledger.is_whole = False
+        self.may_need_recovery = True
+
+        stand_in.start(recover=True)
+        await self.until(lambda: any(map(_is_outcome, stand_in.log)) or stand_in.state is None, 120.0)
+        return stand_in
+
+    def dismiss(self, stand_in: ServedMachine) -> None:
+        """Switch a stand-in off for good.  A clone goes with it."""
+        stand_in.cut_power()
+        with self.ledger.event(f"{stand_in.name} is switched off"):
+            self.stand_ins.remove(stand_in)
+        self.machines[0].defects += stand_in.defects
 
     async def lend(self, machine: ServedMachine, path: str, clock_error: float = 0.0, content: bytes = b"") -> None:
         """Another machine reads this drive with `--recover`, and stores the content if there is any."""
         machine.system.mounts.pop(path, None)
-        laptop = ServedMachine(self.world, f"laptop{next(self._names)}")
-        laptop.drives[path], laptop.host.wall_offset = machine.drives[path], clock_error
-        laptop.mount(path)
-        laptop.start(recover=True)
-        await self.until(lambda: laptop.is_announced or laptop.state is None, 120.0)
+        laptop = await self.start_stand_in(machine.drives[path], clock_error)
+        await self.until(lambda: laptop.is_announced or laptop.state is None, 60.0)
         if content and laptop.state is not None:
             await self.store(laptop, content)
-        laptop.cut_power()
-        self.ledger.is_whole = False
-        machine.defects += laptop.defects
+        self.dismiss(laptop)
 
-    # ---- disks that leave
+    # ---- disks that leave and return
+
+    def replace(self, machine: ServedMachine, path: str) -> None:
+        """Mount an empty drive in the place of one that has failed.  That one goes to the shelf."""
+        self.world.note(f"replace {machine.name}:{path}")
+        if path != machine.metadata:
+            self.shelf.append(Shelved(machine, machine.drives[path]))
+        with self.ledger.event(f"{machine.drives[path].name} is replaced"):
+            machine.plug(path)
+        self.may_need_recovery = True
+
+    def bring_back(self, shelved: Shelved) -> None:
+        """Name a drive from the shelf at a new path.  Its machine is started again if it runs."""
+        machine = shelved.machine if shelved.machine in self.machines else self.machines[0]
+        self.world.note(f"{shelved.drive.name} returns from the shelf")
+        self.shelf.remove(shelved)
+        shelved.drive.files.volume.foreign = 0
+        shelved.drive.files.crash_at(None)
+        shelved.drive.files.thaw()
+        machine.attach(shelved.drive)
+        if machine.state is not None:
+            machine.start()
+
+    def shelve_retired(self) -> int:
+        """Unplug the drives that dfs has retired.  That is no event, so it excuses nothing.  Returns their number."""
+        retired = [each for each in self.drives() if (record := record_of(each[2])) and record.is_retired]
+        for machine, path, _ in retired:
+            self.ledger.audit()
+            self.shelf.append(Shelved(machine, machine.detach(path)))
+            if not machine.drives:
+                machine.cut_power()
+                self.machines.remove(machine)
+        return len(retired)
 
     async def retire(self, name: str, timeout: float) -> bool:
         """The requests of `dfs retire`.  Returns whether the disk is gone; else it is kept.  Raises DFSError."""
+        self.world.note(f"the owner retires {name}")
+        self.retiring.add(name)
         end = self.world.clock.now + timeout
         async with self.client() as client:
             while leaving := [node for node in await client.operator.nodes() if node.name == name]:

@@ -16,11 +16,10 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.sides import RIVALS_FRESH
 from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, write_file
+from dfs.simulation.serve.changes import RENAMED
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
-from dfs.simulation.serve.hunt import run_hunt
 from dfs.simulation.serve.launcher import DEAD_AFTER
-from dfs.simulation.serve.ledger import RENAMED
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -423,14 +422,6 @@ class PutBackTests(ForkCase):
         self.recover(new)
         self.assertEqual((self.names()[0], self.forks()), (f"files/00{RENAMED}", []))
 
-    def test_drawn_stories(self):
-        """A removed member returns with its successor's port, and chunk servers know only a dead member (S85)."""
-        self.assertEqual([run_hunt(seed).violations for seed in (6661, 6667)], [(), ()])
-
-    def test_other_side_at_an_unknown_address(self):
-        """Old notes lack a member, at whose address the leader of a recovery answers.  The sides meet (S85)."""
-        self.assertEqual(run_hunt(8038).violations, ())
-
     def test_new_disk_beside_members_of_the_old_side(self):
         """No other disk of its machine can note its name before those members are replaced (S85)."""
         first, second = self.machine(1), self.machine(1)
@@ -483,10 +474,6 @@ class PutBackTests(ForkCase):
         self.boot(nas, ONE, nas.metadata)
         self.recover(nas)
         self.assertEqual((nas.refusals, self.is_serving()), ([], True))
-
-    def test_member_that_received_nothing(self):
-        """Its disk fails while it is made, after a recovery.  Its empty folder is deleted, and is no problem (S85)."""
-        self.assertEqual(run_hunt(6928).violations, ())
 
     def test_file_follows_the_tables(self):
         """A stopped member tells the lineage that its tables would have, also after a power cut (S85)."""

@@ -43,6 +43,7 @@ class ServeCase(SynchronousTestCase):
         self.addCleanup(self.logs.__exit__, None, None, None)
 
     def do(self, coroutine):
+        self.owner.ledger.excuse("the test has changed a drive")
         return self.world.run_until(Deferred.fromCoroutine(coroutine), 1000.0)
 
     def machine(self, disks, has_ssd=False):

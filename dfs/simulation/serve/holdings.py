@@ -1,0 +1,148 @@
+"""Reads from a drive which pieces and entries it holds.  It asks no server, and no operation is counted or fails."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from weakref import WeakKeyDictionary
+
+from attrs import define, field
+
+from dfs.chunkserver.files import footer, segment_format
+from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE, REPLICA, Place
+from dfs.chunkserver.files.segment_writer import number_of
+from dfs.metaserver.damaged_tables import DAMAGED
+from dfs.protocol.redundancy import chunk_of, data_of
+from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
+from dfs.serve.record import KEY_FILES, DiskRecord, decode
+from dfs.simulation.cluster.disk_view import peek
+from dfs.simulation.serve.changes import Change, StoredFile
+from dfs.simulation.serve.drives import ROOT, Drive
+from dfs.simulation.world.folders import Folder
+from dfs.simulation.world.inode import Inode
+
+Piece = tuple[int, int]
+"""A file's id, and the index of a chunk or of a shard."""
+
+
+@define
+class Holdings:
+    """What one drive holds, or several together.
+
+    :ivar pieces: all, also those in the quarantine.  ``replicas`` are without those.
+    :ivar entries: the changes in any member's folder, also in one that is set aside.
+    :ivar applied: those of them that are in tables, and not only in a log.
+    """
+
+    pieces: set[Piece] = field(factory=set)
+    replicas: set[Piece] = field(factory=set)
+    entries: set[Change] = field(factory=set)
+    applied: set[Change] = field(factory=set)
+
+
+def together(several: Iterable[Holdings]) -> Holdings:
+    total = Holdings()
+    for each in several:
+        total.pieces |= each.pieces
+        total.replicas |= each.replicas
+        total.entries |= each.entries
+        total.applied |= each.applied
+    return total
+
+
+def gives_chunk(pieces: Iterable[Piece], file_id: int, chunk: int) -> bool:
+    """Whether there is a copy of the chunk among the pieces, or enough shards of one code."""
+    needs = [data_of(index) for owner, index in pieces if owner == file_id and chunk_of(index) == chunk]
+    return any(needs.count(needed) >= needed for needed in needs)
+
+
+def gives_file(pieces: set[Piece], file: StoredFile) -> bool:
+    return all(gives_chunk(pieces, file.file_id, chunk) for chunk in range(file.chunks))
+
+
+def record_of(drive: Drive) -> DiskRecord | None:
+    for name in (DISK_FILE, f"{DISK_FILE}.copy"):
+        with suppress(ValueError):
+            return decode(peek(drive.files, f"{ROOT}/{name}") or b"")
+    return None
+
+
+def is_shut_out(drive: Drive) -> bool:
+    """Whether the drive has no key or is retired, so that nothing on it can be served."""
+    if not any(peek(drive.files, f"{ROOT}/{name}") for name in KEY_FILES):
+        return True
+    record = record_of(drive)
+    return record is not None and record.is_retired
+
+
+def _files_below(place: Folder | Inode | None) -> Iterator[tuple[str, Inode]]:
+    folders = [place] if isinstance(place, Folder) else []
+    while folders:
+        for name, inner in folders.pop().entries.items():
+            if isinstance(inner, Inode):
+                yield name, inner
+            elif inner.entries:
+                folders.append(inner)
+
+
+class DriveReader:
+    """Reads drives, and remembers what a file of a replica holds."""
+
+    def __init__(self) -> None:
+        self._pieces: WeakKeyDictionary[Inode, Piece] = WeakKeyDictionary()
+
+    def read(self, drive: Drive, changes: Sequence[Change]) -> Holdings:
+        found = Holdings()
+        root = drive.files.tree.folder(ROOT)
+        for name, place in root.entries.items():
+            if name == CHUNKS and isinstance(place, Folder):
+                self._read_chunk_folder(place, found)
+            elif name.startswith(METADATA) and isinstance(place, Folder):
+                _read_member(place, changes, found)
+        return found
+
+    def _read_chunk_folder(self, folder: Folder, found: Holdings) -> None:
+        for name, inode in _files_below(folder.entries.get("chunks")):
+            if name.endswith(".chunk"):
+                found.replicas.update(self._piece_in(inode))
+        for _, inode in _files_below(folder.entries.get("quarantine")):
+            found.pieces.update(self._piece_in(inode))
+        for name, inode in _files_below(folder.entries.get("segments")):
+            if (number := number_of(name)) is not None:
+                _read_segment(number, inode.content, found)
+        found.pieces |= found.replicas
+
+    def _piece_in(self, inode: Inode) -> list[Piece]:
+        """Empty if the file has no footer."""
+        if inode not in self._pieces:
+            try:
+                described = footer.decode(bytes(inode.content[-footer.MAX_FOOTER :]), len(inode.content))
+            except footer.BadFooter:
+                return []
+            self._pieces[inode] = described.file_id, described.index
+        return [self._pieces[inode]]
+
+
+def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
+    offset = PAGE
+    while offset < len(content):
+        head = None
+        if content[offset]:  # most of a segment is zeros
+            head = segment_format.decode_head(bytes(content[offset : offset + BODY]), Place(number, offset), None)
+        if head is not None and head.kind in (REPLICA, ASIDE):
+            pieces = found.replicas if head.kind == REPLICA else found.pieces
+            pieces.add((head.held.file_id, head.held.index))
+        offset = offset + PAGE if head is None else head.end
+
+
+def _read_member(folder: Folder, changes: Sequence[Change], found: Holdings) -> None:
+    """Tables that are marked as damaged hold nothing."""
+    tables = list(_files_below(folder.entries.get("tables")))
+    if all(name != DAMAGED for name, _ in tables):
+        for _, inode in tables:
+            found.applied.update(each for each in changes if each.operation in inode.content)
+    found.entries |= found.applied
+
+    for _, inode in _files_below(folder.entries.get("raft")):
+        unseen = [each for each in changes if each not in found.entries]
+        found.entries.update(each for each in unseen if each.operation in inode.content)

@@ -1,0 +1,236 @@
+"""The end of a run: the owner looks at every machine, and does what status or the log says, until all is at rest."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+
+from dfs.client.errors import DFSError
+from dfs.client.health import Health
+from dfs.protocol.messages import NodeInfo, ProblemKind
+from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.serve.owner import Owner
+
+VOTERS = 3
+LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
+REST_TIMEOUT = 400.0
+"""Virtual seconds from the end of the events until the cluster must be at rest."""
+
+LOOK_INTERVAL = 3.0
+LEADER_TIMEOUT = 30.0
+"""Seconds without any leader, after which the owner takes the missing members for lost."""
+
+MEETING_TIMEOUT = 75.0
+"""Seconds in which machines that can reach each other must have found each other."""
+
+REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICAS))
+"""What may be left of a history that a recovery has given up."""
+
+LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
+"""What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
+
+
+class Unrest(enum.Enum):
+    """Why the cluster is not at rest, where the owner has a step to take."""
+
+    NO_LEADER = "a machine has no leader"
+    FORKED = "a fork is open"
+    TWINS = "a disk is there twice"
+    UNKNOWN = "some replicas are unknown"
+
+
+class Rest:
+    """Brings a cluster to rest whose drives and links are all mended.
+
+    :param operations: counts what the owner types.
+    :param has_trash_ended_early: tells whether full drives have ended the trash, which status shows for a day.
+    """
+
+    def __init__(self, owner: Owner, operations: Counter[str], has_trash_ended_early: Callable[[], bool]) -> None:
+        self._owner = owner
+        self._operations = operations
+        self._has_trash_ended_early = has_trash_ended_early
+        self._health: dict[ServedMachine, Health | None] = {}
+
+    async def reach(self, other_side: bool) -> None:
+        """Raises AssertionError if the cluster does not come to rest.
+
+        :param other_side: the owner first chooses against the served side of a fork.
+        """
+        owner = self._owner
+        clock = owner.world.clock
+        begun = led_at = clock.now
+        has_rebuilt = False
+        while unrest := await self._unrest():
+            if clock.now - begun > REST_TIMEOUT:
+                reason = unrest.value if isinstance(unrest, Unrest) else unrest
+                raise AssertionError(f"the cluster does not come to rest: {reason}")
+            if unrest is not Unrest.NO_LEADER:
+                led_at = clock.now
+
+            if unrest is Unrest.NO_LEADER:
+                timeout = MEETING_TIMEOUT if any(self._health.values()) else LEADER_TIMEOUT
+                if clock.now - led_at > timeout:
+                    await self._recover()
+                    led_at = clock.now
+            elif unrest is Unrest.FORKED:
+                await self._choose(other_side)
+                other_side = has_rebuilt = False
+            elif unrest is Unrest.TWINS:
+                await self._unplug_twins()
+            elif unrest is Unrest.UNKNOWN and has_rebuilt:
+                return
+            elif unrest is Unrest.UNKNOWN:
+                with suppress(DFSError):
+                    await owner.rebuild()
+                    has_rebuilt = True
+            elif not owner.ledger.is_whole and clock.now - begun > MEETING_TIMEOUT:
+                self._operations["split brain"] += await owner.reunite()
+            await owner.sleep(LOOK_INTERVAL)
+
+    # ---- steps
+
+    async def _recover(self) -> None:
+        owner = self._owner
+        self._operations["last recovery"] += 1
+        if not owner.may_need_recovery:
+            raise AssertionError("every disk is back, but there is no leader")
+        for machine in owner.machines:
+            if await owner.is_told_to_recover(machine):
+                refusals = len(machine.refusals)
+                await owner.recover(machine)
+                if len(machine.refusals) == refusals:
+                    return
+
+    async def _choose(self, other_side: bool) -> None:
+        """The pause lets the product do what it must not do while a fork is open."""
+        self._operations["fork"] += 1
+        await self._owner.sleep(DEAD_AFTER)
+        await self._owner.look_around()
+        for machine in self._showing(ProblemKind.FORKED):
+            if await self._owner.choose(other_side, machine):
+                return
+
+    async def _unplug_twins(self) -> None:
+        """What only a twin holds may go with it if the owner has chosen against it.  Status warns of that."""
+        owner = self._owner
+        await owner.sleep(DEAD_AFTER)
+        if await self._unrest() is not Unrest.TWINS:
+            return
+        for machine in owner.machines:
+            if paths := _unused_twins(machine):
+                machine.kill()
+                owner.ledger.audit()
+                for path in paths:
+                    owner.world.note(f"unplug the twin {machine.name}:{path}")
+                    machine.detach(path)
+                if owner.has_chosen:
+                    owner.ledger.excuse("the owner has chosen against a copy of a disk")
+                owner.ledger.audit()
+                machine.start()
+
+    # ---- looking
+
+    def _showing(self, kind: ProblemKind) -> list[ServedMachine]:
+        """The machines whose status had such a problem at the latest look."""
+        return [
+            machine
+            for machine, health in self._health.items()
+            if health is not None and any(problem.kind is kind for problem in health.problems)
+        ]
+
+    async def _unrest(self) -> Unrest | str:
+        """Why the cluster is not at rest, or ""."""
+        owner = self._owner
+        self._operations["retire"] += owner.shelve_retired()
+        for machine in owner.machines:
+            if machine.state is None:  # as its service manager would
+                machine.start()
+        serving = await owner.look_around()
+        self._health = {each: await owner.health(each) if each in serving else None for each in owner.machines}
+
+        if self._showing(ProblemKind.FORKED) and not owner.ledger.is_whole:
+            return Unrest.FORKED
+        if not all(self._health.values()):
+            return Unrest.NO_LEADER
+        if any(map(_unused_twins, owner.machines)):
+            return Unrest.TWINS
+        if self._showing(ProblemKind.UNKNOWN_REPLICAS) and owner.ledger.is_whole:
+            return "replicas are unknown, although no drive was put back"
+        try:
+            for machine, health in self._health.items():
+                if health is not None and (complaint := await self._complaint(machine, health)):
+                    return complaint
+        except DFSError as error:
+            return error.message
+        return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
+
+    async def _complaint(self, at: ServedMachine, health: Health) -> Unrest | str:
+        """What is amiss as this machine sees the cluster, or "".  Raises DFSError."""
+        owner = self._owner
+        async with owner.client(at) as client:
+            nodes = await client.operator.nodes()
+            seats = await client.membership.members()
+            coding = await client.folders.coding()
+        places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
+        has_losses = not owner.ledger.is_whole and any(each.kind is ProblemKind.UNREADABLE for each in health.problems)
+        awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
+        nodes = [node for node in nodes if node.name not in awaited]  # these may have had the last copies
+
+        unknown = {each.subject for each in health.problems if each.kind is ProblemKind.UNKNOWN_REPLICAS}
+        if any(node.removing and node.name in unknown for node in nodes):
+            return Unrest.UNKNOWN  # it is not removed while it holds them
+        if leaving := self._next_to_retire(nodes, health, set(places)):
+            await owner.retire(leaving, 0.0)
+            return f"{leaving} does not leave"
+        allowed = self._allowed_problems(has_losses)
+        if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
+            return " ".join(each.summary for each in problems)
+        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
+            return f"only {[node.name for node in nodes]} are in use"
+        if (coding.waiting_bytes or coding.is_counting) and not has_losses:
+            return f"files are not stored as is set: {coding.obstacle}"
+
+        drives = len(list(owner.drives()))
+        voters = [disk_of(member.name) for member in seats.members if member.voter and member.alive]
+        has_all_members = len(seats.members) == len(voters) == min(VOTERS, drives)
+        is_spread = len({places.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
+        if not (has_all_members and is_spread):
+            return f"the members are {[member.name for member in seats.members]}"
+        if drives > len(nodes) and not is_metadata_disk(disk_of(seats.leader or "")):
+            return f"{seats.leader} leads, although there is a metadata disk"
+        return ""
+
+    def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
+        """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""
+        commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
+        advised = {name for command in commands if command[:2] == ("dfs", "retire") for name in command[2:]}
+        for node in nodes:
+            is_missing = node.name not in present
+            is_unfinished = node.name in self._owner.retiring and (is_missing or node.state in LEAVING)
+            if is_unfinished or (is_missing and node.name in advised):
+                return node.name
+        return ""
+
+    def _allowed_problems(self, has_losses: bool) -> set[ProblemKind]:
+        owner = self._owner
+        allowed = set() if owner.ledger.is_whole else set(REPORTS)
+        if has_losses:
+            allowed |= LOSSES
+        if any(machine.host.wall_offset for machine in owner.machines):
+            allowed.add(ProblemKind.CLOCK)
+        if owner.has_started_a_clone:  # the leader shows that until the real disk registers again
+            allowed.add(ProblemKind.CLONE)
+        if self._has_trash_ended_early():
+            allowed.add(ProblemKind.TRASH)
+        return allowed
+
+
+def _unused_twins(machine: ServedMachine) -> list[str]:
+    return [twin.path for twin in machine.state.unused_twins()] if machine.state else []

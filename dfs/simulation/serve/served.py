@@ -1,0 +1,53 @@
+"""The second check: a machine never serves a state that lacks a change which it has served and still holds.
+
+It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
+change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
+plain `--recover`, here or elsewhere, is no such case.
+"""
+
+from __future__ import annotations
+
+from dfs.simulation.serve.changes import Change, Kind, ServedState
+from dfs.simulation.serve.ledger import Ledger
+from dfs.simulation.serve.machines import ServedMachine
+
+
+class ServedCheck:
+    def __init__(self, ledger: Ledger) -> None:
+        self.violations: list[str] = []
+        self._ledger = ledger
+        self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
+
+    def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
+        """A client of the machine was shown this state.
+
+        :param changes: those that were acknowledged before it asked.
+        """
+        held = self._ledger.holdings(machine.usable_drives()).applied
+        for change, epoch in self._served.get(machine, {}).items():
+            is_outvoted = change in self._ledger.thinned and epoch == state.epoch
+            if change in held and not change.is_shown_by(state) and not is_outvoted:
+                violation = f"{machine.name} serves a state without {change}, which it has served and still holds"
+                machine.host.world.note(f"VIOLATION {violation}")
+                self.violations.append(violation)
+        self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
+
+    def review(self) -> None:
+        """Forget what a machine cannot read at the moment.  It may go on without that, and get the drive back later."""
+        for machine, served in self._served.items():
+            held = self._ledger.holdings(machine.usable_drives()).applied
+            self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
+
+    def forget(self, machine: ServedMachine) -> None:
+        """An event has taken the machine's memory of what it has served."""
+        self._served.pop(machine, None)
+
+    def forget_all(self) -> None:
+        """The owner has chosen a branch, or has had files added that may have been deleted."""
+        self._served.clear()
+
+
+def _is_proven(change: Change, state: ServedState) -> bool:
+    """Whether the state has the change.  One that has never had the user shows no key either."""
+    is_vacuous = change.kind is Kind.REVOCATION and change.subject not in state.has_key
+    return change.is_shown_by(state) and not is_vacuous

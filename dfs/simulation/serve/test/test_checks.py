@@ -1,0 +1,85 @@
+"""The checks of the simulator fail when they should."""
+
+from attrs import evolve
+
+from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.serve.record import KEY_FILES
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
+
+
+class CheckCase(ServeCase):
+    def erase(self, machine, path, *names):
+        """As the product would: by an operation on the drive, outside any event.  Returns the violations."""
+        machine.kill()
+        self.owner.ledger.audit()
+        files = machine.drives[path].files
+        for name in names:
+            (files.unlink if name in KEY_FILES else files.remove_tree)(f"{ROOT}/{name}")
+        self.world.run(0.1)
+        return self.hunt.violations
+
+
+class LedgerTests(CheckCase):
+    def test_last_copy(self):
+        """One of two copies may go, and the other may not."""
+        nas = self.machine(2)
+        self.assertEqual(self.erase(nas, ONE, CHUNKS), [])
+        self.assertEqual(self.erase(nas, TWO, CHUNKS), ["dfs erased, on nasa drive 2, a last piece of files/00"])
+
+    def test_last_shards(self):
+        """Two of the four shards give the file, and one does not."""
+        nas = self.machine(4)
+        self.do(self.owner.store(nas, bytes(300_000)))
+        self.wait()
+        self.erase(nas, ONE, CHUNKS)
+        self.assertNotIn("files/01", "".join(self.erase(nas, TWO, CHUNKS)))
+        self.assertIn("a last piece of files/01", "".join(self.erase(nas, "/mnt/3", CHUNKS)))
+
+    def test_last_entry(self):
+        """Each kind of change counts."""
+        nas = self.machine(1)
+        self.do(self.owner.rename(nas, "files/00"))
+        self.do(self.owner.delete(nas, "files/00"))
+        self.do(self.owner.add_user(nas))
+        self.do(self.owner.revoke(nas, "user0"))
+        kinds = [each.split()[-3] for each in self.erase(nas, ONE, METADATA)]
+        self.assertEqual(kinds, ["upload", "rename", "delete", "key", "revocation"])
+
+    def test_key(self):
+        """A drive without its key holds nothing."""
+        nas = self.machine(1)
+        self.assertIn("dfs shut out nasa drive 1 with a last piece of files/00", self.erase(nas, ONE, *KEY_FILES))
+
+    def test_advice_to_erase(self):
+        """It counts as the deed."""
+        nas = self.machine(1)
+        nas.on_message(f"{ONE} was removed from the cluster: unplug it, or erase it to use it as a new disk")
+        self.assertIn("dfs advised erasing, on nasa drive 1, a last piece of files/00", self.hunt.violations)
+
+    def test_trash(self):
+        """A deleted file keeps its pieces for the time of the trash."""
+        nas = self.machine(1)
+        self.do(self.owner.delete(nas, "files/00"))
+        self.assertEqual(len(self.erase(nas, ONE, CHUNKS)), 1)
+
+    def test_event_is_named(self):
+        """What an event takes is no violation, and the ledger knows which event it was."""
+        nas = self.machine(1)
+        image = self.owner.take_image()
+        self.store()
+        self.owner.put_back(image, nas, [ONE], with_memory=True)
+        self.finish()
+        ledger = self.owner.ledger
+        self.assertEqual(ledger.taken, {ledger.files["files/01"]: "drives of nasa are put back"})
+
+
+class ServedTests(CheckCase):
+    def test_step_back(self):
+        """A machine that holds an upload must not serve a state without it."""
+        nas = self.machine(1)
+        self.do(self.owner.look_around())
+        older = evolve(self.ask(self.owner.served_state), names=())
+        self.owner.served.observe(nas, older, [])
+        (violation,) = self.hunt.violations
+        self.assertIn("serves a state without the upload of files/00", violation)

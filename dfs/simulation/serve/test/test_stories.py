@@ -1,0 +1,74 @@
+"""Stories that drawn seeds have found.  They are scripts, because a seed tells another story once the draw changes."""
+
+from dfs.disk.marks import marks_of
+from dfs.protocol.messages import ProblemKind
+from dfs.protocol.values import CHUNK_SIZE
+from dfs.runtime.local_cluster import METADATA
+from dfs.simulation.serve.drives import CAPACITY, ROOT
+from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+
+FOUR = "/mnt/4"
+
+
+class StoryTests(ServeCase):
+    def test_removed_member_has_the_port_of_its_successor(self):
+        """It returns beside the member that has replaced it, and the cluster comes to rest."""
+        nas = self.machine(4, has_ssd=True)
+        nas.leaves_out = True
+        self.boot(nas, ONE, TWO, THREE, FOUR)
+        self.store()
+        nas.leaves_out = False
+        self.boot(nas, FOUR, nas.metadata)
+        self.finish()
+
+    def test_chunk_servers_know_only_a_dead_member(self):
+        """Their disks are put back to a time before the present members were made."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.machine(1)
+        nas.plug()
+        self.boot(nas, ONE, THREE)
+        nas.mount(TWO)
+        nas.pull(ONE)
+        self.wait()
+        self.owner.put_back(image, nas, [ONE, TWO], with_memory=False)
+        nas.system.mounts.pop(THREE)
+        nas.start()
+        self.finish()
+
+    def test_other_branch_at_an_unknown_address(self):
+        """Old notes lack a member, at whose address the leader of a recovery answers.  The branches meet."""
+        nas = self.machine(4)
+        nas.pull(FOUR)
+        other = self.machine(1)
+        self.boot(nas, FOUR)
+        self.recover(other)
+        other.metadata = other.plug()
+        self.boot(other, *other.drives)
+        self.finish()
+
+    def test_member_that_received_nothing(self):
+        """Its disk fails while it is made, after a recovery.  Its empty folder is no problem."""
+        nas = self.machine(2)
+        nas.pull(ONE)
+        self.wait()
+        files = nas.drives[ONE].files
+        former = files.tree.find(f"{ROOT}/{METADATA}")
+        nas.mount(ONE)
+        self.world.run_until(lambda: files.tree.find(f"{ROOT}/{METADATA}") not in (None, former))
+        self.world.run_until(lambda: files.tree.find(f"{ROOT}/{METADATA}/raft/identity"))
+        nas.pull(ONE)
+        self.wait()
+        self.finish()
+
+    def test_full_disks_end_the_trash(self):
+        """Status shows that for a day, and the cluster is at rest all the same."""
+        self.logs.observe = self.hunt.observe
+        nas = self.machine(1)
+        self.do(self.owner.store(nas, bytes(70_000)))
+        self.do(self.owner.delete(nas, "files/01"))
+        marks = marks_of(CAPACITY)
+        nas.drives[ONE].files.fill(max(marks.trash, marks.uploads + CHUNK_SIZE) - 1000)
+        self.wait()
+        self.finish()
+        self.assertEqual([each.kind for each in self.do(self.owner.health()).problems], [ProblemKind.TRASH])
