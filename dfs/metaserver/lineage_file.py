@@ -21,7 +21,7 @@ from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, without_runs
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.messages import Entry, EntryKind
 from dfs.raft.storage.mirrored_record import MirroredRecord, peek
-from dfs.raft.survivor import LogEnd, end_of, entries_after, epoch_of, has_log, open_log
+from dfs.raft.survivor import LogEnd, end_of, entries_after, epoch_of, has_log, knows_its_removal, open_log
 
 _log = Logger()
 
@@ -35,20 +35,26 @@ class MemberLineage:
     :ivar logged: up to the end of its log.  No majority lacks an acknowledged change there.
     :ivar end: of its log; None if that was not read, or is empty.
     :ivar is_damaged: its log cannot be read, and may have had more.
+    :ivar is_removed: its log has the entry that removes it from the members, and shows that entry as committed.
     """
 
     committed: Lineage
     logged: Lineage
     end: LogEnd | None = None
     is_damaged: bool = False
+    is_removed: bool = False
 
-    def acknowledged(self, epoch: int | None) -> Lineage:
-        """What a cluster of that epoch must contain, or else its history has forked.
+    def acknowledged(self, served: Lineage) -> Lineage:
+        """What a leader with this lineage must contain, or else the history has forked.
 
-        The end of its log counts only if a recovery has gone on without it, from members that may lack that end.
-        Otherwise it is most likely a proposal that Raft has dropped."""
-        is_doubtful = self.end is not None and self.end.epoch != epoch
-        return self.logged if is_doubtful else self.committed
+        The end of the log counts if a recovery has gone on without it, from a member that may lack that end.  Within
+        one epoch it is most likely a proposal that Raft has dropped.  So it is if the other one of two voters has gone
+        on in the same run, because nothing is committed without that one."""
+        if self.end is None or self.end.epoch == epoch_of(served.term):
+            return self.committed
+        is_of_a_pair = len(self.end.configuration.voters) == 2
+        is_in_served_run = self.logged.has_runs and self.logged.runs[-1] in served.runs
+        return self.committed if is_of_a_pair and is_in_served_run else self.logged
 
 
 NOTHING = MemberLineage(Lineage(), Lineage())
@@ -96,7 +102,9 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
                 logged = _after(logged, entry)
                 committed = logged if entry.index <= log.commit_index else committed
             end = end_of(log)
-            return MemberLineage(logged if end.configuration.voters == (log.identity.node,) else committed, logged, end)
+            if end.configuration.voters == (log.identity.node,):
+                committed = logged
+            return MemberLineage(committed, logged, end, is_removed=knows_its_removal(log))
     except StorageCorrupt:
         return MemberLineage(lineage, lineage, is_damaged=True) if lineage else None
     except (RaftError, DiskError, NotUnderstood):

@@ -76,6 +76,13 @@ def end_of(storage: LogStorage) -> LogEnd:
     return LogEnd(term, view.last_index, decode_configuration(payload), epoch, storage.base.index)
 
 
+def knows_its_removal(storage: LogStorage) -> bool:
+    """Whether this member has the entry that removes it, and knows that the entry is committed."""
+    committed = [entry.payload for entry in storage.view().configurations if entry.index <= storage.commit_index]
+    payload = committed[-1] if committed else storage.configuration
+    return bool(payload) and storage.identity.node in decode_configuration(payload).removed
+
+
 def log_end(disk: IDisk, folder: str) -> LogEnd:
     """The end of a stopped member's log.  Raises RaftError, DiskError."""
     with closing(open_log(disk, folder)) as storage:

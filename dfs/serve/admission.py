@@ -11,15 +11,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import field, frozen
 
+from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.mounts import FileSystem, is_within
 from dfs.serve.record import KnownDisk
 from dfs.serve.volumes import goes_with_container
 
-MISSING = "is missing: mount its disk there, or a new one"
-NO_FOLDER = "is missing, although a disk is mounted above it: if that is a new disk, create the folder with `mkdir`"
-UNMOUNTED = "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
-ON_HOST = "is an empty folder of the host where a disk should be mounted: mount it, and restart the container"
-UNMOUNTED_ON_HOST = f"{ON_HOST} (--any-folder uses the folder as it is)"
 MOUNT_FOLDERS = ("/mnt", "/media")
 
 
@@ -43,26 +39,30 @@ class Surroundings:
     volumes: Sequence[str] = ()
 
 
-def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False) -> str:
-    """Why an empty or missing folder is not taken as a new disk, or "" if it is.
+def objection(
+    path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False
+) -> Trouble | None:
+    """Why an empty or missing folder is not taken as a new disk, or None if it is.
 
     :param path: a real path.
     :param any_folder: the user said that each folder is a disk, whatever it lies on.
     """
     if not exists and (mounts := {disk.mount for disk in around.absent if disk.path == path}):
-        return NO_FOLDER if found.mount in mounts - {"/"} and not any_folder else MISSING
+        is_mounted_above = found.mount in mounts - {"/"}
+        return Trouble(Cause.NO_FOLDER if is_mounted_above and not any_folder else Cause.MISSING)
     if any_folder:
-        return ""
+        return None
+
     if around.volumes and goes_with_container(found):
-        return f"would be deleted with the container: name the volume {around.volumes[0]} instead"
+        return Trouble(Cause.TRANSIENT, around.volumes[0])
     if _is_unmounted(path, found, around):
-        return UNMOUNTED
+        return Trouble(Cause.UNMOUNTED)
     if _is_unmounted_on_host(found, around):
-        return UNMOUNTED_ON_HOST
+        return Trouble(Cause.UNMOUNTED_ON_HOST)
     for other, used in around.used.items():
         if used.device == found.device:
-            return f"is on the same disk as {other}, so both count as one and it stays unused"
-    return ""
+            return Trouble(Cause.SAME_DEVICE, other)
+    return None
 
 
 def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:

@@ -16,15 +16,15 @@ RETRY_AFTER = 600.0  # seconds
 
 
 class BackupSchedule:
-    """A backup runs beside the steward's rounds and with a client of its own, so that it delays no repair."""
+    """A backup runs beside the reconciler's rounds and with a client of its own, so that it delays no repair."""
 
-    def __init__(self, runtime: Runtime, tell: Callable[[str], None]) -> None:
-        self._runtime, self._tell = runtime, tell
+    def __init__(self, runtime: Runtime, log: Callable[[str], None]) -> None:
+        self._runtime, self._log = runtime, log
         self._running: Deferred[None] | None = None
         self._not_before = 0.0
-        self._told = ""
+        self._logged = ""
 
-    def tend(self, login: Login, state: Backups) -> None:
+    def poll(self, login: Login, state: Backups) -> None:
         """Call it on the leader's machine only, with admin's login."""
         if state.is_due and self._runtime.reactor.seconds() >= self._not_before:
             self._not_before = float("inf")
@@ -34,10 +34,10 @@ class BackupSchedule:
         async with connect(login.meta, runtime=self._runtime, login=login) as client:
             if (await client.backups.state()).is_due:  # the caller's answer may be older than the last backup
                 await client.backups.make()
-        self._not_before, self._told = 0.0, ""
+        self._not_before, self._logged = 0.0, ""
 
     def _failed(self, failure: Failure) -> None:
         self._not_before = self._runtime.reactor.seconds() + RETRY_AFTER
-        if (sentence := f"the metadata was not backed up: {failure.getErrorMessage()}") != self._told:
-            self._told = sentence
-            self._tell(sentence)
+        if (message := f"the metadata was not backed up: {failure.getErrorMessage()}") != self._logged:
+            self._logged = message
+            self._log(message)

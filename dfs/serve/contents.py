@@ -35,7 +35,6 @@ T = TypeVar("T")
 
 RECOVER_FILE = "recover.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
-NO_KEY = "has no usable key: name another disk of its cluster as well, and the key is copied from there"
 
 
 @frozen
@@ -43,7 +42,7 @@ class FolderContents:
     """A ``record`` and its ``key``, a ``problem``, or nothing.  A disk that has lost its key has only the record.
 
     :ivar folder: None if it cannot be read.
-    :ivar problem: the end of a sentence that begins with the folder's path.
+    :ivar problem: the end of a message that begins with the folder's path.
     :ivar damaged: the files of the record and of the key that cannot be used.
     :ivar has_metadata: the folder of a member is there.
     :ivar has_damaged_tables: that member has found damage, and has no proven tables since.

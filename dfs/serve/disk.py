@@ -11,11 +11,15 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from itertools import chain, count
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import DiskKeys
 from dfs.disk.overlay import OverlayDisk
+from dfs.erasing.proofs import DiskKey, MemberFolder
+from dfs.erasing.unlink import erase_disk_key, erase_member_folder, finish_erasing
 from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.lineage_file import NOTHING, MemberLineage
@@ -28,7 +32,6 @@ from dfs.serve.system import ISystem, LockedFolder
 
 LOOK_INTERVAL = 1.0
 HANGS_AFTER = 10.0  # seconds without an answer
-DISCARDED = f"{METADATA}.discarded"
 IN_USE = "is in use by another `dfs serve`"
 LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
 
@@ -39,6 +42,17 @@ def _unused_name(names: Collection[str]) -> str:
     return next(name for name in candidates if name not in names)
 
 
+def _length_of(files: IDisk, path: str) -> int:
+    """The bytes that a folder takes, as far as it can be read.  Blocks."""
+    try:
+        stat = files.stat(path)
+        if not stat.is_folder:
+            return stat.allocated or stat.length
+        return sum(_length_of(files, f"{path}/{name}") for name in files.list_folder(path))
+    except DiskError:  # the figure is only shown
+        return 0
+
+
 class Disk:
     """:ivar contents: the latest look, None before the first.
     :ivar record: what the disk should say, None while it is not in use.
@@ -47,6 +61,7 @@ class Disk:
     :ivar failure: why the last attempt to lock or write it failed.
     :ivar lineages: of its folders of metadata, by name; None where that is not known.  That of its member is as it was
         when the disk was found, or when :meth:`read_log` was last obeyed.
+    :ivar lengths: the bytes of its folders that are set aside, by name.
     :ivar is_log_read: that has happened since the member last ran.
     """
 
@@ -66,7 +81,9 @@ class Disk:
         self.mended: tuple[str, ...] = ()
         self.lineages: dict[str, MemberLineage | None] = {}
         self.is_log_read = self._wants_log = False
-        self._unwanted: set[str] = set()
+        self.lengths: dict[str, int] = {}
+        self._unwanted: dict[str, MemberFolder] = {}
+        self._key_proof: DiskKey | None = None
         self.lane = runtime.threads.lane(f"disk {path}")
         self._runtime, self._secrets = runtime, secrets
         self._saved_secrets: Mapping[str, bytes] = {}
@@ -98,7 +115,7 @@ class Disk:
 
     @property
     def problem(self) -> str:
-        """What is wrong, as the end of a sentence that begins with the path; "" if nothing is."""
+        """What is wrong, as the end of a message that begins with the path; "" if nothing is."""
         if self.hangs:
             return "does not answer: check the disk and its cable"
         return (self.contents.problem if self.contents else "") or self.failure
@@ -114,9 +131,15 @@ class Disk:
         self._wants_log = not self.is_log_read
         return self.is_log_read or not self.is_present or bool(self.hangs)
 
-    def discard(self, name: str) -> None:
-        """Delete a folder that is set aside."""
-        self._unwanted.add(name)
+    def discard(self, name: str, proof: MemberFolder) -> None:
+        """Delete a folder that is set aside, if the proof allows that."""
+        self._unwanted[name] = proof
+
+    def retire(self, proof: DiskKey) -> None:
+        """Mark the disk as removed, and erase its secrets if the proof allows that."""
+        assert self.record is not None
+        self.record = evolve(self.record, is_retired=True)
+        self._key_proof = proof
 
     def use(self, record: DiskRecord) -> None:
         """Lock the folder, and keep this record in it."""
@@ -127,9 +150,10 @@ class Disk:
         self.record = self.saved = self.contents = None
         self.failure, self.lineages, self.is_log_read, self._wants_log = "", {}, False, False
         self._unwanted.clear()
+        self._key_proof = None
         self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
-    def tend(self) -> None:
+    def poll(self) -> None:
         """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
@@ -137,15 +161,16 @@ class Disk:
         if self._busy_since is None and (now >= self._next_look or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
-            tending = Deferred.fromCoroutine(self._tend(is_unsaved or is_damaged))
-            tending.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
+            polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged))
+            polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
-    async def _tend(self, is_unsaved: bool) -> None:
+    async def _poll(self, is_unsaved: bool) -> None:
         record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.contents
         try:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
-            while self._unwanted and (name := self._unwanted.pop()):
-                await self.lane.run(self._delete, name, self.lineages.pop(name, None))
+            while self._unwanted:
+                name, proof = self._unwanted.popitem()
+                await self.lane.run(self._delete, name, self.lineages.pop(name, None), proof)
             seen = await self.lane.run(look, self._system, self.path, self._runtime, self._keys)
             await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
             self.contents = seen
@@ -172,49 +197,52 @@ class Disk:
             lineage = await self.lane.run(lineage_file.read_file, files, f"{root}/{METADATA}")
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
         reads_log, self._wants_log = self._wants_log, False
+        lengths = {name: length for name, length in self.lengths.items() if name in found}
         for name in sorted(names):
             if reads_log if name == METADATA else is_locked and name not in found:
                 view = files if is_locked else OverlayDisk(files)
                 found[name] = await self.lane.run(lineage_file.read_member, view, f"{root}/{name}")
+                if name != METADATA:
+                    lengths[name] = await self.lane.run(_length_of, files, f"{root}/{name}")
+        self.lengths = lengths
         self.lineages, self.is_log_read = found, (self.is_log_read and not is_new) or reads_log
 
-    def _delete(self, name: str, judged: MemberLineage | None) -> None:
-        """The owner may have put another folder there.  What a crash leaves of it must not look like a member."""
-        if (folder := self._folder) is None or judged is None:
+    def _delete(self, name: str, proven: MemberLineage | None, proof: MemberFolder) -> None:
+        """The folder is read again, because the owner may have put another one there."""
+        if (folder := self._folder) is None or proven is None:
             return
-        files, path, remains = folder.files, f"{folder.root}/{name}", f"{folder.root}/{DISCARDED}"
+        path = f"{folder.root}/{name}"
         with suppress(DiskError):  # it is found again, and then tried again
-            if lineage_file.read_member(files, path) == judged:
-                files.remove_tree(remains)
-                files.rename(path, remains)
-                files.sync_folder(folder.root)
-                files.remove_tree(remains)
+            if lineage_file.read_member(folder.files, path) == proven:
+                erase_member_folder(folder.files, path, proof)
 
     async def _save(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
         """Returns why it failed, or ""."""
         try:
-            await self.lane.run(self._write, seen, record, secrets)
+            await self.lane.run(self._write, seen, record, secrets, self._key_proof)
         except DiskError as error:
             if error.errno == errno.EAGAIN:
                 return LEFT_LOCKED if await self.lane.run(self._system.is_left_locked, seen.folder) else IN_USE
             return f"cannot be written: {error.reason}"
         return ""
 
-    def _write(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
+    def _write(
+        self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes], key_proof: DiskKey | None
+    ) -> None:
         folder = self._folder = self._lock(seen) if self._folder is None else self._folder
         # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
         former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
         if record.member and (former is None or not former.member):
             self._set_member_aside(folder)  # what a crash left of an earlier member
-        secrets = dict.fromkeys(secrets, b"") if record.is_retired else secrets
-        records.write_files(folder.files, folder.root, record, secrets)
+        if record.is_retired and key_proof is not None:
+            erase_disk_key(folder.files, records.secret_paths(folder.root, secrets), key_proof)
+        records.write_files(folder.files, folder.root, record, {} if record.is_retired else secrets)
         if not record.member:
             self._set_member_aside(folder)
 
     def _set_member_aside(self, folder: LockedFolder) -> None:
         files, path = folder.files, f"{folder.root}/{METADATA}"
-        if files.exists(f"{folder.root}/{DISCARDED}"):
-            files.remove_tree(f"{folder.root}/{DISCARDED}")
+        finish_erasing(files, folder.root)
         if files.exists(path):
             with suppress(NotFound):
                 files.unlink(f"{path}/{ballast.NAME}")

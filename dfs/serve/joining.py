@@ -11,9 +11,9 @@ from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.machine import Machine
-from dfs.serve.record import Notes
+from dfs.serve.record import MachineConfig
 
-PATIENCE = 10.0
+REQUEST_TIMEOUT = 10.0
 
 
 class InvitationRefused(CommandFailed):
@@ -35,7 +35,7 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
     disk = machine.first_disk()
     machine.find_address(login.meta)
     try:
-        async with connect(login.meta, runtime=runtime, patience=PATIENCE, login=login) as client:
+        async with connect(login.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=login) as client:
             members = await client.membership.members()
             key, free_name = await client.membership.join(machine.name)
     except (PermissionDenied, FileNotFound) as error:
@@ -43,7 +43,8 @@ async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collecti
             "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
         ) from error
     machine.key = key
-    machine.notes = Notes(members={each.name: each.address for each in members.members}, epoch=epoch_of(members.term))
+    addresses = {each.name: each.address for each in members.members}
+    machine.config = MachineConfig(members=addresses, epoch=epoch_of(members.term))
     if disks is None:
         machine.name = free_name
     else:

@@ -4,31 +4,41 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from types import MappingProxyType
 
 from dfs.protocol.limits import MAX_SENTENCE
-from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
+from dfs.protocol.messages.safety import (
+    MAX_LABEL,
+    MAX_LABELS,
+    MAX_SUPERSEDED,
+    DiskLabel,
+    ReportDisks,
+    SupersededFolder,
+    UnusedFolder,
+    nothing_mounted,
+)
 from dfs.runtime.local_cluster import BESIDE_MINIO
-from dfs.serve.admission import MISSING, ON_HOST, UNMOUNTED, UNMOUNTED_ON_HOST
 from dfs.serve.contents import FolderContents
+from dfs.serve.folder_trouble import ON_HOST, Cause, Trouble
 from dfs.serve.machine import Machine
 from dfs.serve.mounts import is_within
+from dfs.serve.set_aside import KeptFolder, Standing
 from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds metadata that the cluster went on without, so it may have changes that the cluster lacks"
-KEPT_TWIN = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
+KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
 
 
 def report(
-    machine: Machine, too_small: Mapping[str, str] = MappingProxyType({}), kept: Iterable[str] = (),
-    kept_twins: Collection[str] = (), shortage: str = "",
-) -> ReportDisks:  # fmt: skip
+    machine: Machine,
+    too_small: Mapping[str, str] = MappingProxyType({}),
+    kept: Collection[KeptFolder] = (),
+    shortage: str = "",
+) -> ReportDisks:
     """What the cluster needs to name these disks, and to tell of the folders that are not used.
 
     :param too_small: see MetadataDisks.
-    :param kept: the paths of metadata that is set aside.
-    :param kept_twins: the paths of unused twins with changes that the cluster lacks.
     :param shortage: see ReportDisks.
     """
     present = [
@@ -37,23 +47,62 @@ def report(
         if (seen := disk.contents) is not None and disk.is_present
     ]
     absent = [DiskLabel(name, _text(known.path), machine=machine.name) for name, known in machine.absent().items()]
+
+    doubtful = (folder for folder in kept if folder.standing is Standing.DOUBTFUL)
     unused = [
-        UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint, seen.path in kept_twins), MAX_SENTENCE))
-        for disk in machine.disks
-        if disk.saved is None or not disk.saved.has_chunks  # otherwise its chunk server tells what is wrong
-        if (seen := disk.contents) is not None and (complaint := machine.complaint(disk))
-        if not (seen.record and seen.record.is_retired) and not machine.is_unplugged(disk)
+        *_unused_folders(machine, kept),
+        *(_folder(each.path, f"{each.path} {KEPT}", is_set_aside=True) for each in doubtful),
+        *(_folder(path, f"{path} {why}") for path, why in too_small.items()),
+        *_exposed_folders(machine),
+        *(_folder(path, message) for path, message in _passed_over(machine)),
     ]
-    unused += [UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True) for path in kept]
-    unused += [UnusedFolder(_text(path), _text(f"{path} {why}", MAX_SENTENCE)) for path, why in too_small.items()]
-    unused += [
-        UnusedFolder(_text(seen.path), _text(_exposed(seen.path, drive), MAX_SENTENCE), is_exposed=True)
-        for disk, _ in machine.in_use()
-        if (seen := disk.contents) and seen.record and seen.folder and (drive := seen.folder.minio_drive)
-    ]
-    unused += [UnusedFolder(_text(path), _text(why, MAX_SENTENCE)) for path, why in _passed_over(machine)]
-    labels = tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS])
-    return ReportDisks(machine.shown_host, *labels, tuple(unused[:MAX_LABELS]), shortage)
+    return ReportDisks(
+        host=machine.shown_host,
+        present=tuple(present[:MAX_LABELS]),
+        absent=tuple(absent[:MAX_LABELS]),
+        unused=tuple(unused[:MAX_LABELS]),
+        shortage=shortage,
+    )
+
+
+def superseded(machine: Machine, kept: Collection[KeptFolder]) -> tuple[SupersededFolder, ...]:
+    """The folders of former members that nothing needs, and that only the owner may delete."""
+    folders = [folder for folder in kept if folder.standing is Standing.SUPERSEDED][:MAX_SUPERSEDED]
+    return tuple(SupersededFolder(machine.shown_host, _text(each.path), each.length) for each in folders)
+
+
+def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: bool = False) -> UnusedFolder:
+    return UnusedFolder(_text(path), _text(message, MAX_SENTENCE), is_set_aside, is_exposed)
+
+
+def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[UnusedFolder]:
+    kept_clones = {folder.path for folder in kept if folder.standing is Standing.DOUBTFUL_CLONE}
+    for disk in machine.disks:
+        if disk.saved is not None and disk.saved.has_chunks:
+            continue  # its chunk server tells what is wrong
+        seen = disk.contents
+        trouble = machine.trouble(disk)
+        if seen is None or trouble is None or (seen.record and seen.record.is_retired) or machine.is_unplugged(disk):
+            continue
+        yield _folder(seen.path, _why_unused(seen.path, trouble, seen.path in kept_clones))
+
+
+def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:
+    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    if is_kept:
+        return f"{trouble.message(path)}. {KEPT_CLONE}"
+    if trouble.cause is Cause.UNMOUNTED_ON_HOST:
+        return f"{path} {ON_HOST}"
+    if trouble.cause in (Cause.MISSING, Cause.UNMOUNTED):
+        return nothing_mounted(path)
+    return trouble.message(path)
+
+
+def _exposed_folders(machine: Machine) -> Iterator[UnusedFolder]:
+    for disk, _ in machine.in_use():
+        seen = disk.contents
+        if seen and seen.record and seen.folder and seen.folder.minio_drive:
+            yield _folder(seen.path, _exposed(seen.path, seen.folder.minio_drive), is_exposed=True)
 
 
 def transient(machine: Machine) -> list[str]:
@@ -83,15 +132,6 @@ def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:
     return DiskLabel(name, path, drive, _text(model), _text(serial), _text(machine), is_rotational)
 
 
-def _text(text: str, most: int = MAX_LABEL) -> str:
+def _text(text: str, limit: int = MAX_LABEL) -> str:
     """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
-    return text.encode(errors="backslashreplace")[:most].decode(errors="ignore")
-
-
-def _unused(path: str, complaint: str, is_kept: bool) -> str:
-    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
-    if is_kept:
-        return f"{path} {complaint}. {KEPT_TWIN}"
-    if complaint == UNMOUNTED_ON_HOST:
-        return f"{path} {ON_HOST}"
-    return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
+    return text.encode(errors="backslashreplace")[:limit].decode(errors="ignore")

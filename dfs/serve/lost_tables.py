@@ -12,10 +12,11 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import recover
 from dfs.serve.machine import Machine
+from dfs.serve.plan import host_of
+from dfs.serve.reconciler import Reconciler
 from dfs.serve.servers import Servers
-from dfs.serve.steward import Steward, host_of
 
-PATIENCE = 3.0
+ANSWER_TIMEOUT = 3.0
 """Seconds in which a member that has tables may still answer."""
 
 STALE_AFTER = 30.0
@@ -29,12 +30,12 @@ class LostTables:
     """:ivar obstacle: why the last try has failed, or ""."""
 
     def __init__(
-        self, machine: Machine, servers: Servers, steward: Steward, runtime: Runtime, tell: Callable[[str], None]
+        self, machine: Machine, servers: Servers, reconciler: Reconciler, runtime: Runtime, log: Callable[[str], None]
     ) -> None:
-        self._machine, self._servers, self._steward, self._runtime = machine, servers, steward, runtime
-        self._tell = tell
+        self._machine, self._servers, self._reconciler, self._runtime = machine, servers, reconciler, runtime
+        self._log = log
         self.obstacle = ""
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
         self._elsewhere: tuple[str, ...] = ()  # the chunk servers of other machines, as the last leader knew them
         self._tried_with: frozenset[str] = frozenset()
         self._not_before: float | None = None
@@ -49,9 +50,9 @@ class LostTables:
         """Whether all members here have found damage, and waiting may still bring the service back."""
         return self._may_help and set(self._damaged().values()) == {True}
 
-    async def tend(self) -> bool:
-        """Call it after each round of the steward.  Returns whether it has made a try."""
-        machine, view, clock = self._machine, self._steward.view, self._runtime.reactor
+    async def poll(self) -> bool:
+        """Call it after each round of the reconciler.  Returns whether it has made a try."""
+        machine, view, clock = self._machine, self._reconciler.view, self._runtime.reactor
         if view is not None:
             alive = (node.address for node in view.nodes.values() if node.state is not NodeState.DEAD)
             self._elsewhere = tuple(address for address in alive if host_of(address) != machine.host)
@@ -59,20 +60,20 @@ class LostTables:
             self._applied = {}
             self._forget(may_help=True)
             return False
-        members = self._steward.status["meta"] if self._steward.status else []
-        answering = {each["name"] for each in members if each["role"] != "unreachable"}
-        applied = {each["name"]: each["applied"] for each in members if each["applied"]}
+        status = self._reconciler.status
+        answering = status.answering if status else set()
+        applied = status.applied if status else {}
         if self._may_lead(applied):
             self._forget(may_help=False)
             return False
         damaged, servers = self._damaged(), self._servers
         silent = damaged.keys() - answering
-        is_opening = any(not servers.last_words(name) and servers.restarts[name] < 2 for name in silent)
+        is_opening = any(not servers.exit_message(name) and servers.restarts[name] < 2 for name in silent)
         if is_opening or not any(damaged[name] for name in damaged.keys() - applied.keys()):
             return False
         there = frozenset((*answering, *(record.name for disk, record in machine.in_use() if disk.is_present)))
         if self._not_before is None or not there <= self._tried_with:
-            self._not_before, self._tried_with = clock.seconds() + PATIENCE, self._tried_with | there
+            self._not_before, self._tried_with = clock.seconds() + ANSWER_TIMEOUT, self._tried_with | there
         free = self._free()
         has_more_room = any(free.get(name, 0) > 2 * before for name, before in self._room.items())
         if clock.seconds() < self._not_before and not has_more_room:
@@ -82,7 +83,7 @@ class LostTables:
             done = await recover.replay_by_itself(machine, self._servers, self._runtime, self._elsewhere, self._once)
             self.obstacle, self._may_help = "", bool(done)
             if done:
-                self._tell(done)
+                self._log(done)
         except CommandFailed as failure:
             self.obstacle = failure.message
         self._servers.is_terse = True
@@ -92,11 +93,11 @@ class LostTables:
 
     def _may_lead(self, applied: dict[str, int]) -> bool:
         """Whether one of these members with tables leads, or may soon.  Each of a pair has every change."""
-        status, now = self._steward.status, self._runtime.reactor.seconds()
-        if not applied.items() <= self._applied.items() or (status and status["leader"] in applied):
+        status, now = self._reconciler.status, self._runtime.reactor.seconds()
+        if not applied.items() <= self._applied.items() or (status and status.leader in applied):
             self._applied_at = now
         self._applied |= applied  # a try restarts them, which is no progress
-        return bool(applied) and (self._steward.has_pair or now - self._applied_at < STALE_AFTER)
+        return bool(applied) and (self._reconciler.has_pair or now - self._applied_at < STALE_AFTER)
 
     def _free(self) -> dict[str, int]:
         """The free bytes on the disk of each member, or 0 if it is full."""
@@ -115,13 +116,13 @@ class LostTables:
             if disk.contents and disk.is_present and not disk.problem and machine.has_current_member(record)
         }
 
-    def _once(self, sentence: str) -> None:
-        if sentence not in self._told:
-            self._told.add(sentence)
-            self._tell(sentence)
+    def _once(self, message: str) -> None:
+        if message not in self._logged:
+            self._logged.add(message)
+            self._log(message)
 
     def _forget(self, may_help: bool) -> None:
         self.obstacle, self._not_before, self._delay, self._tried_with = "", None, FIRST_DELAY, frozenset()
         self._may_help, self._servers.is_terse = may_help, False
-        self._told.clear()
+        self._logged.clear()
         self._room.clear()

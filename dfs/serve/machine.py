@@ -17,6 +17,9 @@ from twisted.internet.defer import Deferred
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
+from dfs.erasing import rule
+from dfs.erasing.proofs import DiskKey
+from dfs.erasing.rule import Verdict
 from dfs.kv.engines import AUTO
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import Lineage
@@ -30,12 +33,13 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network
-from dfs.serve.admission import MISSING, NO_FOLDER, UNMOUNTED, UNMOUNTED_ON_HOST, Surroundings, objection, replaced_by
-from dfs.serve.contents import NO_KEY, FolderContents, look
+from dfs.serve.admission import Surroundings, objection, replaced_by
+from dfs.serve.clones import Clone, goes_before
+from dfs.serve.contents import FolderContents, look
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
-from dfs.serve.memory import Memory
-from dfs.serve.precedence import is_ahead
-from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
+from dfs.serve.folder_trouble import EMPTY_MOUNT_POINT, NO_DISK_THERE, Cause, Trouble
+from dfs.serve.last_served import LastServed
+from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, MachineConfig
 from dfs.serve.system import ISystem, RealSystem
 
 POLL = 0.02
@@ -106,7 +110,7 @@ def _secrets(
     return {**dict.fromkeys(KEY_FILES, key_file_text(key)), ADMIN_FILE: login}
 
 
-def _are_twins(one: Disk, other: Disk) -> bool:
+def _are_clones(one: Disk, other: Disk) -> bool:
     first, second = (disk.record or (disk.contents and disk.contents.record) for disk in (one, other))
     if one is other or not first or not second or first.is_retired or second.is_retired:
         return False
@@ -116,41 +120,45 @@ def _are_twins(one: Disk, other: Disk) -> bool:
 class Machine:
     """:ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
-    :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
-    :ivar is_led: the side that it follows had a leader in the latest round.
-    :ivar rivals: addresses at which members of another side may answer, with the time at which each was last named.
-    :ivar cleared: the members that may run.  Those that are ``held_back`` were put back to an older state.
-    :ivar chosen: the real path of the latest --from, or "".  Its disk goes before a twin.
+    :ivar branch_changes: counts how often its servers have had to forget the members that they knew.
+    :ivar avoided: the addresses at which members of a foreign branch answer.  Its servers are not given them.
+    :ivar chosen: the real path of the latest --from, or "".  Its disk goes before a clone.
     :ivar peer_members: the addresses that the peers have just given for their members, by name.
     :ivar has_foreign_peer: a peer has just said that it belongs to another cluster; None until they are asked.
-    :param tell: gets a sentence when the state of a disk changes.
+    :param log: gets a message when the state of a disk changes.
     """
 
     def __init__(
-        self, options: ServeOptions, runtime: Runtime, tell: Callable[[str], None], system: ISystem | None = None
+        self, options: ServeOptions, runtime: Runtime, log: Callable[[str], None], system: ISystem | None = None
     ) -> None:
-        self.options, self._system = options, system or RealSystem()
+        self.options = options
+        self._system = system or RealSystem()
+        self._runtime = runtime
+        self._log = log
+
         keys = options.disk_keys
         self.disks = [
             Disk(path, self._system, runtime, lambda: _secrets(self.key, self.addresses, keys, runtime.entropy), keys)
             for path in options.folders
         ]
         self.key = b""
-        self.notes = Notes()
-        self.peer_members: Mapping[str, str] = {}
-        self.has_foreign_peer: bool | None = None if options.peers else False
-        self.recoveries_followed, self.is_led, self.chosen = 0, False, options.base
-        self.memory = Memory(self._system, runtime)
-        self.rivals: dict[str, float] = {}
-        self.cleared: set[str] = set()
-        self.held_back: set[str] = set()
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK
-        self._runtime, self._tell = runtime, tell
-        self._told: dict[str, str] = {}
-        self._damaged: dict[str, tuple[str, ...]] = {}  # what was told of each path
+        self.config = MachineConfig()
+        self.last_served = LastServed(self._system, runtime)
+        self.chosen = options.base
+
+        self.branch_changes = 0
+        self.avoided: frozenset[str] = frozenset()
+        self._former_members: list[str] = []
+        self.peer_members: Mapping[str, str] = {}
+        self.has_foreign_peer: bool | None = None if options.peers else False
+
+        self._logged: dict[str, Trouble | None] = {}  # by path
+        self._damaged: dict[str, tuple[str, ...]] = {}  # what was logged of each path
         self._retired: set[str] = set()  # the paths whose latest disk was retired
-        self._mount_points, self._roots = self._system.mount_points(), self._system.mount_roots()
+        self._mount_points = self._system.mount_points()
+        self._roots = self._system.mount_roots()
         self.volumes = self._system.volumes()
 
     # ---- what is known
@@ -167,15 +175,20 @@ class Machine:
     @property
     def addresses(self) -> tuple[str, ...]:
         """Of the cluster's metadata members."""
-        own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the notes may be older
+        own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the config may be older
         here = (str(Address(self.host, record.member_port)) for record in own)
         hints = (*self.options.hints, *self.peer_members.values())
-        return tuple(dict.fromkeys((*self.notes.members.values(), *here, *hints)))
+        known = (*self.config.members.values(), *here, *hints)
+        return tuple(dict.fromkeys(map(self.unless_avoided, known)))
 
     @property
-    def own_side(self) -> tuple[str, ...]:
-        """The addresses without the hints, which may lead to another side of a fork."""
-        return tuple(self.notes.members.values())
+    def branch_addresses(self) -> tuple[str, ...]:
+        """The addresses without the hints, which may lead to another branch."""
+        return tuple(map(self.unless_avoided, self.config.members.values()))
+
+    def unless_avoided(self, address: str) -> str:
+        """The address, or else one on the same host at which nobody answers."""
+        return str(Address(parse_address(address).host, network.NO_PORT)) if address in self.avoided else address
 
     @property
     def shown_host(self) -> str:
@@ -184,18 +197,18 @@ class Machine:
 
     @property
     def highest_epoch(self) -> int:
-        """Of all sides that this machine knows of."""
+        """Of all branches that this machine knows of."""
         records = [record for _, record in self.in_use()]
         epochs = [max(each.member_epoch, each.recovery.epoch if each.recovery else 0) for each in records]
-        return max(self.notes.epoch, self.memory.epoch or 0, *epochs)
+        return max(self.config.epoch, self.last_served.epoch or 0, *epochs)
 
-    def is_of_our_side(self, record: DiskRecord) -> bool:
-        """Whether the disk's member is of the side that this machine follows.  That of another one must not run."""
-        is_listed = record.member_epoch == UNKNOWN_EPOCH and record.member in self.notes.members
-        return bool(record.member) and (record.member_epoch == self.notes.epoch or is_listed)
+    def is_on_our_branch(self, record: DiskRecord) -> bool:
+        """Whether the disk's member is of the branch that this machine follows.  That of another one must not run."""
+        is_listed = record.member_epoch == UNKNOWN_EPOCH and record.member in self.config.members
+        return bool(record.member) and (record.member_epoch == self.config.epoch or is_listed)
 
     def has_current_member(self, record: DiskRecord) -> bool:
-        return self.is_of_our_side(record) and record.recovery is None
+        return self.is_on_our_branch(record) and record.recovery is None
 
     @property
     def login(self) -> Login:
@@ -207,11 +220,12 @@ class Machine:
     def absent(self) -> dict[str, KnownDisk]:
         """The disks that this machine had and that are not in use now."""
         here = {disk.record.name for disk in self.disks if disk.record is not None}
-        return {name: known for name, known in self.notes.disks.items() if name not in here}
+        return {name: known for name, known in self.config.disks.items() if name not in here}
 
     def is_unplugged(self, disk: Disk) -> bool:
         """Whether its disk was retired and has been taken away."""
-        return disk.path in self._retired and self.complaint(disk) in (MISSING, NO_FOLDER, UNMOUNTED, UNMOUNTED_ON_HOST)
+        trouble = self.trouble(disk) if disk.path in self._retired else None
+        return trouble is not None and trouble.cause in NO_DISK_THERE
 
     def is_named(self, path: str) -> bool:
         """Whether the command line has this real path."""
@@ -219,7 +233,7 @@ class Machine:
 
     def left_out(self) -> list[str]:
         """The paths of this machine's metadata disks that have a member, and that the command line does not name."""
-        seated = set(map(disk_of, self.notes.members))
+        seated = set(map(disk_of, self.config.members))
         paths = (known.path for name, known in self.absent().items() if is_metadata_disk(name) and name in seated)
         return [path for path in paths if not self.is_named(path)]
 
@@ -229,7 +243,7 @@ class Machine:
         return lane.run(look, self._system, path, self._runtime, self.options.disk_keys)
 
     def is_local(self, member: str) -> bool:
-        return disk_of(member) in self.notes.disks
+        return disk_of(member) in self.config.disks
 
     # ---- the start
 
@@ -239,7 +253,7 @@ class Machine:
         while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
             if seconds() - begun > SLOW_START and self._with_keys():
                 break
-            await self.tend_once()
+            await self.poll_once()
         found = self._with_keys()
         self._check_disk_key(found)
         if not found:
@@ -252,24 +266,24 @@ class Machine:
         self.key = found[0].key
         origins = Counter(machine_of(record.name) for record in records)
         origin = max(origins, key=lambda name: (name == self.name, origins[name]))
-        own = [record.notes for record in records if machine_of(record.name) == origin]  # not of a disk that moved here
-        former = [known.path for notes in own for known in notes.disks.values()]
-        await self.memory.recall(self.cluster, [seen.path for seen in found], former)
-        self.notes = max(own, key=lambda notes: (notes.epoch == self.memory.epoch, notes.epoch, notes.revision))
+        own = [record.config for record in records if machine_of(record.name) == origin]  # not of a disk moved here
+        former = [known.path for config in own for known in config.disks.values()]
+        await self.last_served.recall(self.cluster, [seen.path for seen in found], former)
+        self.config = max(own, key=lambda each: (each.epoch == self.last_served.epoch, each.epoch, each.revision))
         self.name = self.options.name or origin
         self.find_address()
         self._take_up()
         for path in self.left_out():
-            if len(self.notes.members) > 2:
-                self._tell(f"--metadata {path} is left out, so the metadata moves to the other disks")
+            if len(self.config.members) > 2:
+                self._log(f"--metadata {path} is left out, so the metadata moves to the other disks")
         return True
 
     async def wait_for_disks(self) -> None:
         """Until one of the folders holds a disk that can be used. Raises CommandFailed."""
-        self._tell(f"waiting for a disk of the cluster at {', '.join(self.options.paths)}")
+        self._log(f"waiting for a disk of the cluster at {', '.join(self.options.paths)}")
         while not await self.find_disks():
-            self.tell_complaints()
-            await self.tend_once()
+            self.log_troubles()
+            await self.poll_once()
 
     def _check_disk_key(self, found: list[FolderContents]) -> None:
         """Raises CommandFailed if disks are sealed and the disk key opens none of them."""
@@ -300,9 +314,9 @@ class Machine:
     def _with_keys(self) -> list[FolderContents]:
         return [disk.contents for disk in self.disks if disk.contents and disk.contents.key]
 
-    async def tend_once(self) -> None:
+    async def poll_once(self) -> None:
         for disk in self.disks:
-            disk.tend()
+            disk.poll()
         await pause(self._runtime.reactor, POLL)
 
     async def saved(self) -> None:
@@ -311,9 +325,9 @@ class Machine:
         while waiting := [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]:
             if self._runtime.reactor.seconds() - begun > SLOW_START and len(waiting) < len(self.in_use()):
                 break
-            await self.tend_once()
+            await self.poll_once()
         while any(disk.failure == IN_USE for disk in self.disks) and self._runtime.reactor.seconds() - begun < ENDING:
-            await self.tend_once()
+            await self.poll_once()
         for disk in self.disks:
             if disk.failure == IN_USE:
                 raise CommandFailed(f"{disk.path} {IN_USE}", "stop that one first", 4)
@@ -331,33 +345,33 @@ class Machine:
     def first_disk(self) -> Disk:
         """The folder for the first disk of a new machine. Raises CommandFailed if a cluster may be there already."""
         for disk in self.disks:
-            if complaint := self.complaint(disk):
-                raise CommandFailed(f"{disk.path} {complaint}", "nothing was changed", 2)
+            if trouble := self.trouble(disk):
+                raise CommandFailed(trouble.message(disk.path), "nothing was changed", 2)
         return self.disks[0]
 
     def found(self) -> None:
-        """Make a new cluster on the first disk. The steward adds the others, as it adds any new disk."""
+        """Make a new cluster on the first disk. The reconciler adds the others, as it adds any new disk."""
         disk = self.first_disk()
         self.key = new_cluster_key(self._runtime.entropy)
         self.find_address()
-        self.notes = Notes(is_founding=True)
+        self.config = MachineConfig(is_founding=True)
         self.adopt(disk, ())
         self.add_member(disk)
         assert disk.record is not None
-        self.note(members={disk.record.member: str(Address(self.host, disk.record.member_port))})
+        self.update_config(members={disk.record.member: str(Address(self.host, disk.record.member_port))})
 
     # ---- changes
 
-    def note(self, **changes: Any) -> None:
-        """Change the notes.  A disk with a member of another side keeps its own, by which that side is found."""
-        if evolve(self.notes, **changes) != self.notes:
-            self.notes = evolve(self.notes, **changes, revision=self.notes.revision + 1)
+    def update_config(self, **changes: Any) -> None:
+        """Change the config.  A disk with a member of another branch keeps its own, by which that branch is found."""
+        if evolve(self.config, **changes) != self.config:
+            self.config = evolve(self.config, **changes, revision=self.config.revision + 1)
         for disk, record in self.in_use():
-            if self.is_of_our_side(record) or not record.member:
-                disk.record = evolve(record, notes=self.notes)
+            if self.is_on_our_branch(record) or not record.member:
+                disk.record = evolve(record, config=self.config)
 
     def find_address(self, peers: Collection[str] = ()) -> None:
-        others = [address for name, address in self.notes.members.items() if not self.is_local(name)]
+        others = [address for name, address in self.config.members.items() if not self.is_local(name)]
         self.host = self.options.address or self._system.own_address([*peers, *self.options.hints, *others])
 
     def adopt(self, disk: Disk, names: Collection[str]) -> None:
@@ -367,79 +381,97 @@ class Machine:
         named = [each.contents.path for each in self.disks if each.contents]
         alike = {each: at for each, at in self.absent().items() if is_metadata_disk(each) == is_metadata_disk(name)}
         if former := replaced_by(disk.contents.path, alike, named):
-            self.note(disks={**self.notes.disks, former: evolve(self.notes.disks[former], is_replaced=True)})
-            self._tell(f"{disk.path} is a new disk, {name}, in the place of {former}")
-        elif self.notes.disks:
-            self._tell(f"{disk.path} is a new disk, {name}")
-        self._use(disk, DiskRecord(self.cluster, name, 0, self.notes))
+            self.update_config(disks={**self.config.disks, former: evolve(self.config.disks[former], is_replaced=True)})
+            self._log(f"{disk.path} is a new disk, {name}, in the place of {former}")
+        elif self.config.disks:
+            self._log(f"{disk.path} is a new disk, {name}")
+        self._use(disk, DiskRecord(self.cluster, name, 0, self.config))
 
     def note_lost(self, names: Collection[str]) -> None:
         """This machine has returned with empty folders.  They replace these former disks."""
-        self.note(disks={name: KnownDisk(path, "/", True) for name, path in zip(names, cycle(self.options.paths))})
+        paths = cycle(self.options.paths)
+        self.update_config(disks={name: KnownDisk(next(paths), "/", is_replaced=True) for name in names})
 
     def _data_name(self, names: Collection[str]) -> str:
-        numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
-        number = 1 + max((int(each) for each in numbers if each.isdecimal()), default=0)
-        if self.notes.disks and self.notes.named_in != self.notes.epoch:
-            number += SKIPPED[self.notes.epoch % len(SKIPPED)]
-        self.note(named_in=self.notes.epoch)
+        number = 1 + self._highest_number((*names, *self.config.disks))
+        if self.config.disks and self.config.named_in != self.config.epoch:
+            number += SKIPPED[self.config.epoch % len(SKIPPED)]
+        self.update_config(named_in=self.config.epoch)
         return f"{self.name}-{number}"
+
+    def _highest_number(self, names: Iterable[str]) -> int:
+        """Of this machine's data disks among these, and of those that it has forgotten."""
+        numbers = (name.rpartition("-")[2] for name in names if machine_of(name) == self.name)
+        return max([self.config.last_number, *(int(each) for each in numbers if each.isdecimal())])
 
     def _metadata_name(self) -> str:
         first = int(self._runtime.random.random() * len(SSD_NUMBERS))
         names = (metadata_disk_name(self.name, number) for number in (*SSD_NUMBERS[first:], *SSD_NUMBERS))
-        return next(name for name in names if name not in self.notes.disks)
+        return next(name for name in names if name not in self.config.disks)
 
     def add_member(self, disk: Disk) -> None:
         assert disk.record is not None
         number, port = disk.record.member_number + 1, self._member_port()
-        disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.notes.epoch)
+        disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.config.epoch)
 
     def drop_member(self, disk: Disk) -> None:
-        """Its member has ended, and the cluster does not list it.  See :mod:`dfs.serve.witnesses` for its folder."""
+        """Its member has ended, and the cluster does not list it.  See :mod:`dfs.serve.set_aside` for its folder."""
         assert disk.record is not None
-        disk.record = evolve(disk.record, member_port=0, recovery=None, notes=self.notes)
+        disk.record = evolve(disk.record, member_port=0, recovery=None, config=self.config)
 
     def follow(self, epoch: int, members: Mapping[str, str]) -> None:
-        """Our members of other sides stop.  Their folders stay as they are until this side has a leader, because they
-        may be all that is left."""
-        self._tell(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
-        self.recoveries_followed += 1
-        self.is_led = False
-        self.change_side(epoch, members)
-        self.note(members=self.with_local_addresses(members))
+        """Go over to another branch.  Our members of other branches stop.  Their folders stay as they are until this
+        one has a leader, because they may be all that is left."""
+        self._log(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
+        self.branch_changes += 1
+        self.change_branch(epoch, members)
+        self.update_config(members=self.with_local_addresses(members))
 
-    def change_side(self, epoch: int, members: Mapping[str, str]) -> None:
+    def change_branch(self, epoch: int, members: Mapping[str, str]) -> None:
         """The former members are asked for a while, so that their machines learn of it."""
-        former, self.peer_members = self.notes.members, {}
-        self.note(epoch=epoch, members=members, is_founding=False)
-        self.add_rivals(former.values())
+        self._note_former_members(self.config.members.values())
+        self.peer_members = {}
+        self.avoided = frozenset()
+        self.update_config(epoch=epoch, members=members, is_founding=False)
 
-    def add_rivals(self, addresses: Iterable[str]) -> None:
-        """Those of this machine are left out, because its disks show their sides."""
-        for address in (each for each in addresses if each not in self.notes.members.values()):
-            if parse_address(address).host != self.host and len(self.rivals) < MAX_META_MEMBERS:
-                self.rivals[address] = self._runtime.reactor.seconds()
+    def _note_former_members(self, addresses: Iterable[str]) -> None:
+        self._former_members = [*self._former_members, *addresses][-2 * MAX_META_MEMBERS :]
+
+    def take_former_members(self) -> list[str]:
+        """The addresses of other branches' members that have come to light since this was last called."""
+        taken = self._former_members
+        self._former_members = []
+        return taken
+
+    def avoid(self, addresses: Collection[str]) -> None:
+        """Keep this machine's servers from these addresses, and from no others."""
+        known = {*self.config.members.values(), *self.options.hints, *self.peer_members.values()}
+        avoided = frozenset(known.intersection(addresses))
+        if not avoided <= self.avoided:
+            self.branch_changes += 1
+        self.avoided = avoided
 
     async def remember(self, epoch: int, lineage: Lineage) -> None:
         """So that a start does not serve an older state from these disks."""
         paths = [disk.contents.path for disk, _ in self.in_use() if disk.contents]
-        await self.memory.remember(self.cluster, epoch, lineage, paths)
+        await self.last_served.remember(self.cluster, epoch, lineage, paths)
 
-    def retire(self, disk: Disk) -> None:
-        """The cluster has forgotten this disk."""
-        assert disk.record is not None
-        if disk.record.member:
-            self.drop_member(disk)
-        disk.record = evolve(disk.record, is_retired=True)
-        self.forget(disk.record.name)
+    def retire(self, disk: Disk, proof: DiskKey) -> Verdict:
+        """Give up a disk that the cluster has removed, and have its key erased, if the proof allows that."""
+        assert disk.record is not None and not disk.record.member
+        verdict = rule.decide(proof)
+        if verdict.is_allowed:
+            disk.retire(proof)
+            self.forget(disk.record.name)
+        return verdict
 
     def forget(self, name: str) -> None:
-        self.note(disks={other: known for other, known in self.notes.disks.items() if other != name})
+        others = {other: known for other, known in self.config.disks.items() if other != name}
+        self.update_config(disks=others, last_number=self._highest_number([name]))
 
     def _member_port(self) -> int:
         """Members have different ports even on different machines, so a disk can move to any of them."""
-        taken = {parse_address(address).port for address in self.notes.members.values()}
+        taken = {parse_address(address).port for address in self.config.members.values()}
         taken |= {record.member_port for _, record in self.in_use()}
         return self._free_port(network.MEMBER_PORTS, taken)
 
@@ -457,40 +489,43 @@ class Machine:
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.contents
         assert seen is not None
-        if (theirs := record.notes).epoch != self.notes.epoch:  # either it has missed a recovery, or the others have
-            if theirs.epoch > self.notes.epoch and machine_of(record.name) in map(machine_of, self.notes.disks):
-                self.note(disks={**theirs.disks, **self.notes.disks})
-            self.add_rivals(theirs.members.values())
+        if (theirs := record.config).epoch != self.config.epoch:  # either it has missed a recovery, or the others have
+            if theirs.epoch > self.config.epoch and machine_of(record.name) in map(machine_of, self.config.disks):
+                self.update_config(disks={**theirs.disks, **self.config.disks})
+            self._note_former_members(theirs.members.values())
         taken = {other.port for _, other in self.in_use()}
         if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
             record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
-        is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
-        others = {parse_address(at).port for name, at in self.notes.members.items() if name != record.member}
+        is_alone = all(map(self.is_local, self.config.members))  # so nobody else has to learn a new port
+        others = {parse_address(at).port for name, at in self.config.members.items() if name != record.member}
         is_taken = record.member_port in others  # it was replaced meanwhile, or its disk was put back
-        is_taken |= record.member_port in (each.member_port for _, each in self.in_use() if self.is_of_our_side(each))
-        if self.is_of_our_side(record) and (is_taken or (is_alone and not self._is_free(record.member_port))):
+        is_taken |= record.member_port in (each.member_port for _, each in self.in_use() if self.is_on_our_branch(each))
+        if self.is_on_our_branch(record) and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
         if record.has_chunks and disk.path == self.options.metadata:
-            self._tell(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
+            self._log(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
         elif not record.has_chunks and disk.path != self.options.metadata:
-            self._tell(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
+            self._log(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
         disk.use(record)
         self._retired.discard(disk.path)
         known = KnownDisk(seen.path, seen.file_system.mount, root=seen.file_system.root)
-        self.note(disks={**self.notes.disks, record.name: known})
-        self.note(members=self.with_local_addresses(self.notes.members))
+        self.update_config(disks={**self.config.disks, record.name: known})
+        self.update_config(members=self.with_local_addresses(self.config.members))
 
     def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
         """The same members, with this machine's present address for those on its disks."""
         ports = {name: parse_address(address).port for name, address in members.items() if self.is_local(name)}
-        own = (record for _, record in self.in_use() if record.member in members and self.is_of_our_side(record))
+        own = (record for _, record in self.in_use() if record.member in members and self.is_on_our_branch(record))
         ports |= {record.member: record.member_port for record in own}
         return {**members, **{name: str(Address(self.host, port)) for name, port in ports.items()}}
 
     # ---- while it runs
 
-    def tend(self) -> None:
-        """Follow the disks as they fail, leave and return."""
+    def poll(self, held_back: Collection[str] = ()) -> None:
+        """Follow the disks as they fail, leave and return.
+
+        :param held_back: the members that must not start, because they hold an old state.
+        """
         for disk in self.disks:
             seen = disk.contents
             if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
@@ -502,38 +537,40 @@ class Machine:
                 if (has_left or cannot_be_had) and not disk.is_busy:
                     disk.release()
         self._take_up()
-        self.tell_complaints()
-        self._tell_damage()
+        self._swap_clones(held_back)
+        self.log_troubles()
+        self._log_damage()
         for disk in self.disks:
             if not self._awaits_its_name(disk):
-                disk.tend()
+                disk.poll()
 
     def _awaits_its_name(self, disk: Disk) -> bool:
         """A new disk is written after another one has noted its name, which could otherwise be given twice.  Full disks
-        and those with a member of another side cannot note it, and must not stand in the way."""
+        and those with a member of another branch cannot note it, and must not stand in the way."""
         if disk.record is None or disk.saved is not None or not (disk.contents and disk.contents.is_empty):
             return False
         others = [(other, other.saved) for other, _ in self.in_use() if other.saved is not None]
         name = disk.record.name
         return bool(others) and not any(
-            name in saved.notes.disks
-            or (other.is_present and (other.problem or (saved.member and not self.is_of_our_side(saved))))
+            name in saved.config.disks
+            or (other.is_present and (other.problem or (saved.member and not self.is_on_our_branch(saved))))
             for other, saved in others
         )
 
-    def tell_complaints(self) -> None:
+    def log_troubles(self) -> None:
         """Say what is wrong with each folder, whenever that has changed."""
         for disk in self.disks:
-            complaint = self.complaint(disk) if (disk.contents or disk.problem) and not self.is_unplugged(disk) else ""
-            if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
-                self._told[disk.path] = complaint
-                self._tell(f"{disk.path} {complaint or 'is being served'}")
+            has_news = (disk.contents or disk.problem) and not self.is_unplugged(disk)
+            trouble = self.trouble(disk) if has_news else None
+            if trouble != self._logged.get(disk.path) and (trouble or disk.is_present):
+                self._logged[disk.path] = trouble
+                self._log(trouble.message(disk.path) if trouble else f"{disk.path} is being served")
 
-    def _tell_damage(self) -> None:
+    def _log_damage(self) -> None:
         for disk, _ in self.in_use():
             if disk.mended and disk.mended != self._damaged.get(disk.path):
                 self._damaged[disk.path] = disk.mended
-                self._tell(f"{' and '.join(disk.mended)} on {disk.path} was missing or damaged, and is written anew")
+                self._log(f"{' and '.join(disk.mended)} on {disk.path} was missing or damaged, and is written anew")
 
     def _let_go(self, disk: Disk) -> None:
         """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""
@@ -552,67 +589,74 @@ class Machine:
             if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
             self.key = max(self.key, seen.key or self.key, key=lambda key: Ring.decode(key).version)
-            if disk.record is None and not self.complaint(disk):
+            if disk.record is None and not self.trouble(disk):
                 self._use(disk, seen.record)
-        for disk in self.unused_twins():
-            twin = self._twin_in_use(disk)
+
+    def _swap_clones(self, held_back: Collection[str]) -> None:
+        """Let go of a disk whose clone goes before it.  One whose member runs stays, as it may have gone on since."""
+        for disk in self.unused_clones():
             disk.read_log()
-            if twin is not None and twin.record is not None and not twin.is_busy and self._goes_before(disk, twin):
-                if self._is_chosen(disk) or twin.record.member in self.held_back:  # or it may have gone on meanwhile
-                    twin.release()
+            used = self._clone_in_use(disk)
+            if used is None or used.record is None or used.is_busy or not self._goes_before(disk, used):
+                continue
+            if self._is_chosen(disk) or used.record.member in held_back:
+                used.release()
 
     def _is_chosen(self, disk: Disk) -> bool:
         return disk.contents is not None and disk.contents.path in (self.chosen, os.path.dirname(self.chosen))
 
-    def _twin_in_use(self, disk: Disk) -> Disk | None:
+    def _clone_in_use(self, disk: Disk) -> Disk | None:
         """Another folder that holds the same disk, as after it was cloned."""
-        return next((each for each, _ in self.in_use() if _are_twins(each, disk)), None)
+        return next((each for each, _ in self.in_use() if _are_clones(each, disk)), None)
 
-    def unused_twins(self) -> list[Disk]:
-        return [disk for disk in self.disks if disk.record is None and self._twin_in_use(disk)]
+    def unused_clones(self) -> list[Disk]:
+        return [disk for disk in self.disks if disk.record is None and self._clone_in_use(disk)]
 
     def _goes_before(self, disk: Disk, other: Disk) -> bool:
-        """Of two twins the one is used that descends from the other, or else the one that was served."""
-        if not (_are_twins(disk, other) and disk.contents and other.contents and disk.contents.record):
+        """Whether both hold the same disk, and the first is the one to serve."""
+        if not (_are_clones(disk, other) and disk.contents and other.contents and disk.contents.record):
             return False
-        if self._is_chosen(disk) or self._is_chosen(other):
-            return self._is_chosen(disk)
-        one, two = (each.member_lineage for each in (disk, other))
-        if is_ahead(one, two) or (is_ahead(two, one) and not other.record):
-            return is_ahead(one, two)
-        if other.record is not None or disk.record is not None:
-            return disk.record is not None
-        known = self.notes.disks.get(disk.contents.record.name)
-        paths = self.memory.served_from or ((known.path,) if known else ())
-        return disk.contents.path in paths and other.contents.path not in paths
+        known = self.config.disks.get(disk.contents.record.name)
+        served_from = self.last_served.served_from or ((known.path,) if known else ())
+
+        def view(each: Disk) -> Clone:
+            was_served = each.contents is not None and each.contents.path in served_from
+            return Clone(each.member_lineage, self._is_chosen(each), each.record is not None, was_served)
+
+        return goes_before(view(disk), view(other))
 
     def new_disks(self) -> list[Disk]:
         """The empty folders that may become disks."""
         empty = [disk for disk in self.disks if disk.record is None and disk.contents and disk.contents.is_empty]
-        return [disk for disk in empty if not self.complaint(disk)]
+        return [disk for disk in empty if not self.trouble(disk)]
 
-    def complaint(self, disk: Disk) -> str:
-        """Why a folder is not used or not well, as the end of a sentence that begins with its path; else ""."""
+    def trouble(self, disk: Disk) -> Trouble | None:
+        """Why a folder is not used or not well, or None."""
         seen = disk.contents
-        reason = self._objection(seen) if seen is not None and seen.is_unwritable and disk.record is None else ""
-        if reason in (UNMOUNTED, UNMOUNTED_ON_HOST):
-            return reason  # an empty mount point belongs to root
-        if disk.problem or seen is None:
-            return disk.problem or "does not answer"
-        if seen.record is None and disk.saved is not None:
-            return "is gone: mount its disk again, or a new one"
-        if seen.record is None:
-            return "" if disk.record else self._objection(seen)
-        if seen.record.is_retired:
-            return "was removed from the cluster: unplug it, or erase it to use it as a new disk"
-        if not (self.key or seen.key):
-            return NO_KEY
-        if self.key and seen.record.cluster != self.cluster:
-            return "belongs to another cluster and is not used"
-        twin = self._twin_in_use(disk) if disk.record is None else None
-        return f"holds the same disk as {twin.path} and is not used" if twin else ""
+        if seen is not None and seen.is_unwritable and disk.record is None:
+            found = self._objection(seen)
+            if found is not None and found.cause in EMPTY_MOUNT_POINT:
+                return found  # it belongs to root, and that is not what the owner has to mend
+        if disk.problem:
+            return Trouble(Cause.UNUSABLE, disk.problem)
+        if seen is None:
+            return Trouble(Cause.SILENT)
 
-    def _objection(self, seen: FolderContents) -> str:
+        if seen.record is None and disk.saved is not None:
+            return Trouble(Cause.GONE)
+        if seen.record is None:
+            return None if disk.record else self._objection(seen)
+
+        if seen.record.is_retired:
+            return Trouble(Cause.RETIRED)
+        if not (self.key or seen.key):
+            return Trouble(Cause.NO_KEY)
+        if self.key and seen.record.cluster != self.cluster:
+            return Trouble(Cause.OTHER_CLUSTER)
+        used = self._clone_in_use(disk) if disk.record is None else None
+        return Trouble(Cause.CLONE, used.path) if used else None
+
+    def _objection(self, seen: FolderContents) -> Trouble | None:
         named = [disk.contents for disk in self.disks if disk.contents]
         around = Surroundings(
             used={disk.path: disk.contents.file_system for disk, _ in self.in_use() if disk.contents},

@@ -5,14 +5,15 @@ machines as possible. A member is added and has caught up before the one that it
 disk that another program has filled, if its machine has a disk with room.  A metadata disk gets a member in the place
 of a data disk, if the members are then spread as well as before.
 
-Every machine computes the same step from what the leader says. The machine of the disk adds a member; the machine of
-the leader promotes and removes. Raft refuses any step that would cost the majority.
+Every machine computes the same step from what the leader says: that of the first of the :data:`RULES` that has one. The
+machine of the disk adds a member; the machine of the leader promotes and removes. Raft refuses any step that would cost
+the majority.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 
 from attrs import frozen
 
@@ -28,7 +29,7 @@ replacement uses up a name for good, so a reboot should not cause one."""
 
 
 @frozen
-class Place:
+class DiskView:
     """A disk. ``is_leaving``: it is being drained or removed. ``is_excused``: its absence was announced."""
 
     machine: str
@@ -43,14 +44,20 @@ class Place:
         return self.fullness >= Fullness.FULL
 
 
+FORGOTTEN_DISK = DiskView("", is_alive=False, is_leaving=True)
+
+
 @frozen
-class Seat:
+class MemberView:
     """A member. ``silent_for`` is in seconds, and None while it answers."""
 
     name: str
     is_voter: bool = True
     is_caught_up: bool = True
     silent_for: float | None = None
+
+    def is_silent_beyond(self, seconds: float) -> bool:
+        return self.silent_for is not None and self.silent_for > seconds
 
 
 @frozen
@@ -77,93 +84,215 @@ Step = Add | Promote | Remove | Wait | None
 
 
 def next_step(
-    places: Mapping[str, Place], seats: Collection[Seat], patience: float, prepared: Container[str] = ()
+    disks: Mapping[str, DiskView], members: Collection[MemberView], dead_after: float, prepared: Container[str] = ()
 ) -> Step:
-    """None if the members are where they belong, or if somebody added one by hand.
+    """The next change of the members.  None if they are where they belong, or if somebody added one by hand.
 
-    :param patience: seconds of silence after which a member counts as lost.
+    :param dead_after: seconds of silence after which a member counts as lost.
     :param prepared: this machine's disks that have a member's folder.  One of them is taken before an equally good
         disk of the same machine, because the name of a member that is given up cannot be used again.
     """
-    if not all(disk_of(seat.name) for seat in seats):
+    if not all(disk_of(member.name) for member in members):
         return None
-    seats = sorted(seats, key=lambda seat: in_order(seat.name))
-    place_of = {seat.name: places.get(disk_of(seat.name), Place("", False, True)) for seat in seats}
-    leaving = [seat for seat in seats if place_of[seat.name].is_leaving]
-    lost = [seat for seat in seats if (seat.silent_for or 0) > patience and not place_of[seat.name].is_excused]
-    voters = [seat for seat in seats if seat.is_voter]
-    good = [seat for seat in voters if seat not in leaving and seat not in lost]
-    cramped = [seat for seat in good if place_of[seat.name].fullness is Fullness.OVERFULL]
-    crowd = Counter(place_of[seat.name].machine for seat in good)
-    slow = [seat for seat in voters if not place_of[seat.name].is_for_metadata]
-    is_whole = len(good) == len(voters) and all(seat.silent_for is None for seat in voters)
 
-    if len(voters) > VOTERS:
-        worst = max(
-            reversed(voters),
-            key=lambda seat: (
-                seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine], seat in cramped,
-                seat in slow,
-            ),
-        )
-        return Remove(worst.name)
-    for seat in (seat for seat in seats if not seat.is_voter):
-        if seat in leaving or (seat in lost and not place_of[seat.name].is_alive):
-            return Remove(seat.name)
-        if seat not in lost:  # one that is lost on a live disk keeps its place, or it would be made anew without end
-            return Promote(seat.name) if seat.is_caught_up and seat.silent_for is None else Wait()
-
-    for seat in cramped if is_whole and len(voters) > 1 else ():
-        if seat not in slow:  # only its machine knows that it is full, so another one would remove its successor
-            return Remove(seat.name)
-
-    taken = {disk_of(seat.name) for seat in seats}
-    free = [
-        name
-        for name, place in places.items()
-        if name not in taken and place.is_alive and not place.is_leaving and place.fullness < Fullness.OVERFULL
-    ]
-    if not free:
-        useless = [seat for seat in voters if seat in leaving and place_of[seat.name].is_alive]
-        useless += [seat for seat in voters if seat not in good and len(voters) == VOTERS and _is_gone(seat, places)]
-        useless += [seat for seat in voters if _is_given_up(seat, voters, place_of)]
-        return Remove(useless[0].name) if useless and len(voters) > 1 else None
-    best = min(free, key=lambda name: (crowd[places[name].machine], *_unfitness(places[name]), in_order(name)))
-    alike = places[best].machine, _unfitness(places[best])
-    best = next((n for n in free if n in prepared and (places[n].machine, _unfitness(places[n])) == alike), best)
-    neighbours = crowd[places[best].machine]
-    running = {place.machine for place in places.values() if place.is_alive}
-    for seat in (seat for seat in voters if seat not in good):
-        is_due = seat in leaving or place_of[seat.name].machine in running or (seat.silent_for or 0) > MACHINE_WAIT
-        if is_due or not neighbours:
-            return Add(best)
-    if is_whole and (len(voters) < VOTERS or neighbours + 1 < max(crowd.values())):
-        return Add(best)
-    for name in sorted(free, key=in_order) if is_whole else ():
-        if places[name].is_for_metadata and not places[name].is_full:
-            then = crowd + Counter([places[name].machine])  # one of the most crowded machines then loses a member
-            if any(then[place_of[seat.name].machine] == max(then.values()) for seat in slow):
-                return Add(name)
-    for seat in cramped if is_whole else ():  # it moves within its machine, so that the members stay as far apart
-        machine = place_of[seat.name].machine
-        if roomy := [name for name in free if places[name].machine == machine and not places[name].is_full]:
-            return Add(min(roomy, key=in_order))
+    placement = Placement(disks, members, dead_after, prepared)
+    for rule in RULES:
+        if (step := rule(placement)) is not None:
+            return step
     return None
 
 
-def _unfitness(place: Place) -> tuple[bool, bool]:
-    return place.is_full, not place.is_for_metadata
+class Placement:
+    """The members on their disks, as the rules see them.
+
+    :ivar staying: the voters that are not lost, and whose disks do not leave.
+    :ivar unwanted: the other voters.
+    :ivar cramped: the staying voters whose disks another program has filled.
+    :ivar per_machine: how many staying voters each machine has.
+    :ivar is_healthy: every voter stays and answers.
+    :ivar free: the disks that could take a member.  ``best`` is the one that would get the next, or None.
+    """
+
+    def __init__(
+        self,
+        disks: Mapping[str, DiskView],
+        members: Collection[MemberView],
+        dead_after: float,
+        prepared: Container[str],
+    ) -> None:
+        self.disks = disks
+        self._dead_after = dead_after
+
+        ordered = sorted(members, key=lambda member: in_order(member.name))
+        self.voters = [member for member in ordered if member.is_voter]
+        self.learners = [member for member in ordered if not member.is_voter]
+        self.unwanted = [voter for voter in self.voters if self.disk(voter).is_leaving or self.is_lost(voter)]
+        self.staying = [voter for voter in self.voters if voter not in self.unwanted]
+        self.cramped = [voter for voter in self.staying if self.disk(voter).fullness is Fullness.OVERFULL]
+        self.per_machine = Counter(self.disk(voter).machine for voter in self.staying)
+        self.is_healthy = not self.unwanted and all(voter.silent_for is None for voter in self.voters)
+
+        taken = {disk_of(member.name) for member in members}
+        usable = (name for name, disk in disks.items() if name not in taken and _can_take_a_member(disk))
+        self.free = sorted(usable, key=in_order)
+        self.best = self._best_free_disk(prepared)
+
+    def disk(self, member: MemberView) -> DiskView:
+        return self.disks.get(disk_of(member.name), FORGOTTEN_DISK)
+
+    def is_lost(self, member: MemberView) -> bool:
+        return member.is_silent_beyond(self._dead_after) and not self.disk(member).is_excused
+
+    def neighbours(self, disk: str) -> int:
+        """How many staying voters the machine of this disk has."""
+        return self.per_machine[self.disks[disk].machine]
+
+    def _best_free_disk(self, prepared: Container[str]) -> str | None:
+        def unfitness(name: str) -> tuple[int, bool, bool]:
+            disk = self.disks[name]
+            return self.neighbours(name), disk.is_full, not disk.is_for_metadata
+
+        if not self.free:
+            return None
+        best = min(self.free, key=unfitness)
+        on_its_machine = (name for name in self.free if self.disks[name].machine == self.disks[best].machine)
+        return next((name for name in on_its_machine if name in prepared and unfitness(name) == unfitness(best)), best)
 
 
-def _is_gone(seat: Seat, places: Mapping[str, Place]) -> bool:
-    """Whether a member that is lost will not return: its disk is being forgotten, or works without it."""
-    place = places.get(disk_of(seat.name))
-    return place is None or place.is_leaving or place.is_alive
+def _can_take_a_member(disk: DiskView) -> bool:
+    return disk.is_alive and not disk.is_leaving and disk.fullness < Fullness.OVERFULL
 
 
-def _is_given_up(seat: Seat, voters: Collection[Seat], place_of: Mapping[str, Place]) -> bool:
-    """On one machine, three members of which one stays away become two.  One of two may go on alone by itself, but one
-    of three may not, because the other two could return without it and be a majority."""
-    is_one_machine = len({place_of[each.name].machine for each in voters}) == 1
-    is_away = (seat.silent_for or 0) > MACHINE_WAIT and not place_of[seat.name].is_excused
-    return is_away and is_one_machine and len(voters) == VOTERS
+# ---- the rules
+
+
+def _remove_surplus_voter(placement: Placement) -> Step:
+    """A successor has been promoted, so the voter goes that is needed least."""
+    if len(placement.voters) <= VOTERS:
+        return None
+
+    def dispensability(voter: MemberView) -> tuple[int, ...]:
+        disk = placement.disk(voter)
+        return (
+            voter in placement.unwanted,
+            voter.silent_for is not None,
+            placement.per_machine[disk.machine],
+            voter in placement.cramped,
+            not disk.is_for_metadata,
+        )
+
+    return Remove(max(reversed(placement.voters), key=dispensability).name)
+
+
+def _settle_learner(placement: Placement) -> Step:
+    """A learner is promoted or removed before any other change."""
+    for learner in placement.learners:
+        disk = placement.disk(learner)
+        is_lost = placement.is_lost(learner)
+        if disk.is_leaving or (is_lost and not disk.is_alive):
+            return Remove(learner.name)
+        if is_lost:
+            continue  # on a live disk it keeps its place, or it would be made anew without end
+        is_ready = learner.is_caught_up and learner.silent_for is None
+        return Promote(learner.name) if is_ready else Wait()
+    return None
+
+
+def _leave_full_metadata_disk(placement: Placement) -> Step:
+    """The member goes before it has a successor.  Only its own machine knows that the disk is full, so another machine
+    would remove that successor."""
+    if not placement.is_healthy or len(placement.voters) == 1:
+        return None
+    return next((Remove(voter.name) for voter in placement.cramped if placement.disk(voter).is_for_metadata), None)
+
+
+def _remove_voter_without_successor(placement: Placement) -> Step:
+    """No disk is free, and the cluster is still better off without this voter."""
+    voters = placement.voters
+    if placement.free or len(voters) == 1:
+        return None
+
+    useless = [voter for voter in voters if placement.disk(voter).is_leaving and placement.disk(voter).is_alive]
+    if len(voters) == VOTERS:
+        useless += [voter for voter in placement.unwanted if _will_not_return(placement.disk(voter))]
+        useless += [voter for voter in voters if _is_given_up(voter, placement)]
+    return Remove(useless[0].name) if useless else None
+
+
+def _will_not_return(disk: DiskView) -> bool:
+    """Whether a lost member stays away for good: its disk is being forgotten, or works without it."""
+    return disk.is_leaving or disk.is_alive
+
+
+def _is_given_up(voter: MemberView, placement: Placement) -> bool:
+    """Whether this is one of three members on one machine, and stays away.  The cluster then goes on with two.
+
+    One of two may go on alone by itself.  One of three may not, because the other two could return without it and be a
+    majority."""
+    is_one_machine = len({placement.disk(each).machine for each in placement.voters}) == 1
+    is_away = voter.is_silent_beyond(MACHINE_WAIT) and not placement.disk(voter).is_excused
+    return is_one_machine and is_away
+
+
+def _replace_unwanted_voter(placement: Placement) -> Step:
+    """A successor is added.  For the voter of a machine that may only be rebooting, it must not crowd another one."""
+    if placement.best is None:
+        return None
+
+    running = {disk.machine for disk in placement.disks.values() if disk.is_alive}
+    for voter in placement.unwanted:
+        disk = placement.disk(voter)
+        is_due = disk.is_leaving or disk.machine in running or voter.is_silent_beyond(MACHINE_WAIT)
+        if is_due or not placement.neighbours(placement.best):
+            return Add(placement.best)
+    return None
+
+
+def _grow_or_spread(placement: Placement) -> Step:
+    """There are fewer than three voters, or one could move to a machine that has fewer of them."""
+    if placement.best is None or not placement.is_healthy:
+        return None
+    is_short = len(placement.voters) < VOTERS
+    would_spread = placement.neighbours(placement.best) + 1 < max(placement.per_machine.values(), default=0)
+    return Add(placement.best) if is_short or would_spread else None
+
+
+def _move_to_metadata_disk(placement: Placement) -> Step:
+    """A metadata disk gets a member, if the voter that is then surplus lies on a data disk."""
+    if not placement.is_healthy:
+        return None
+
+    on_data_disks = [placement.disk(voter) for voter in placement.voters if not placement.disk(voter).is_for_metadata]
+    for name in placement.free:
+        disk = placement.disks[name]
+        if not disk.is_for_metadata or disk.is_full:
+            continue
+        then = placement.per_machine + Counter([disk.machine])  # one of the most crowded machines then loses a member
+        if any(then[each.machine] == max(then.values()) for each in on_data_disks):
+            return Add(name)
+    return None
+
+
+def _leave_full_data_disk(placement: Placement) -> Step:
+    """The member moves within its machine, so that the members stay as far apart."""
+    if not placement.is_healthy:
+        return None
+
+    for voter in placement.cramped:
+        for name in placement.free:
+            disk = placement.disks[name]
+            if disk.machine == placement.disk(voter).machine and not disk.is_full:
+                return Add(name)
+    return None
+
+
+RULES: tuple[Callable[[Placement], Step], ...] = (
+    _remove_surplus_voter,
+    _settle_learner,
+    _leave_full_metadata_disk,
+    _remove_voter_without_successor,
+    _replace_unwanted_voter,
+    _grow_or_spread,
+    _move_to_metadata_disk,
+    _leave_full_data_disk,
+)

@@ -1,4 +1,4 @@
-"""The steward's part in `dfs serve --metadata`: a disk, usually an SSD, that has a member and no chunk server.
+"""The reconciler's part in `dfs serve --metadata`: a disk, usually an SSD, that has a member and no chunk server.
 
 The list of chunk servers does not have such a disk.  Its own machine knows how it stands.  The others learn of it from
 the name of its member, and take it to stand as that machine's data disks do.
@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import evolve
 
-from dfs.client.api import Client
 from dfs.client.health.room import tables_length
 from dfs.disk.marks import Fullness, marks_of
 from dfs.protocol.messages import Members
@@ -20,9 +19,9 @@ from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
 from dfs.runtime.units import format_size
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
-from dfs.serve.members import Place
+from dfs.serve.members import DiskView
 
-ADD_PAUSE, ADD_GROWTH, MOST_ADDS = 4, 3, 10
+ADD_PAUSE, ADD_GROWTH, MAX_ADDS = 4, 3, 10
 """A disk gets its second member after so many times DFS_DEAD_AFTER, and each pause is longer by this factor, up to a
 month.  Each member uses up a name for good, so a disk that fails again and again must not get one each time."""
 
@@ -30,18 +29,9 @@ LEAD_PAUSE = 5
 """Times DFS_DEAD_AFTER between two requests to lead.  A member that keeps losing the lead causes few elections so."""
 
 
-def host_of_member(member: str, former: str, hosts: Mapping[str, str]) -> str:
-    """Where the member of a metadata disk is: where it was, until the data disks of its machine have left that address.
-
-    :param hosts: of the chunk servers that are alive, by name.
-    """
-    beside = Counter(host for name, host in hosts.items() if machine_of(name) == machine_of(disk_of(member)))
-    return former if former in hosts.values() or not beside else beside.most_common(1)[0][0]
-
-
-def _beside(host: str, disks: Collection[Place]) -> Place:
+def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
     """A metadata disk leaves with the last data disk of its machine."""
-    return Place(
+    return DiskView(
         host,
         is_alive=any(disk.is_alive for disk in disks),
         is_leaving=all(disk.is_leaving for disk in disks),
@@ -51,13 +41,13 @@ def _beside(host: str, disks: Collection[Place]) -> Place:
 
 
 class MetadataDisks:
-    """:ivar too_small: by path, why a disk gets no member, as the end of a sentence that begins with the path."""
+    """:ivar too_small: by path, why a disk gets no member, as the end of a message that begins with the path."""
 
     def __init__(
-        self, machine: Machine, seconds: Callable[[], float], dead_after: float, tell: Callable[[str], None]
+        self, machine: Machine, seconds: Callable[[], float], dead_after: float, log: Callable[[str], None]
     ) -> None:
         self.too_small: dict[str, str] = {}
-        self._machine, self._seconds, self._dead_after, self._tell = machine, seconds, dead_after, tell
+        self._machine, self._seconds, self._dead_after, self._log = machine, seconds, dead_after, log
         self._adds: Counter[str] = Counter()  # by disk, since the start
         self._add_after: dict[str, float] = {}
         self._lead_after = 0.0
@@ -65,7 +55,7 @@ class MetadataDisks:
     def _own(self) -> dict[str, Disk]:
         return {record.name: disk for disk, record in self._machine.in_use() if not record.has_chunks}
 
-    def places(self, disks: Mapping[str, Place], members: Members) -> dict[str, Place]:
+    def views(self, disks: Mapping[str, DiskView], members: Members) -> dict[str, DiskView]:
         """The metadata disks that have a member, or may get one from this machine.
 
         :param disks: the data disks of the cluster.
@@ -73,11 +63,11 @@ class MetadataDisks:
         machine, found = self._machine, {}
         for member in members.members:
             if is_metadata_disk(name := disk_of(member.name)):
-                host = parse_address(machine.notes.members.get(member.name, member.address)).host
-                beside = [place for place in disks.values() if place.machine == host]
-                beside = beside or [place for other, place in disks.items() if machine_of(other) == machine_of(name)]
+                host = parse_address(machine.config.members.get(member.name, member.address)).host
+                beside = [view for view in disks.values() if view.machine == host]
+                beside = beside or [view for other, view in disks.items() if machine_of(other) == machine_of(name)]
                 found[name] = _beside(host, beside)
-        here = _beside(machine.host, [place for place in disks.values() if place.machine == machine.host])
+        here = _beside(machine.host, [view for view in disks.values() if view.machine == machine.host])
         for name, known in machine.absent().items():
             if name in found:
                 is_given_up = known.is_replaced or not machine.is_named(known.path)
@@ -95,7 +85,7 @@ class MetadataDisks:
 
     def note_new_member(self, name: str) -> None:
         """A member was made on this disk."""
-        pause = ADD_PAUSE * self._dead_after * ADD_GROWTH ** min(self._adds[name], MOST_ADDS - 1)
+        pause = ADD_PAUSE * self._dead_after * ADD_GROWTH ** min(self._adds[name], MAX_ADDS - 1)
         self._add_after[name] = self._seconds() + pause
         self._adds[name] += 1
 
@@ -107,34 +97,11 @@ class MetadataDisks:
             if space and space.writable < (needed := tables + marks_of(space.total, tables).uploads):
                 self.too_small[disk.path] = f"gets no metadata, because that needs {format_size(needed)} free there"
                 if disk.path not in former:
-                    self._tell(f"{disk.path} {self.too_small[disk.path]}")
+                    self._log(f"{disk.path} {self.too_small[disk.path]}")
 
-    async def lead(self, client: Client, members: Members) -> bool:
-        """Have this machine's member lead, unless one on a metadata disk does.  Returns whether it asked for that.
+    @property
+    def may_ask_to_lead(self) -> bool:
+        return self._seconds() >= self._lead_after
 
-        Raises DFSError."""
-        own = self._own()
-        if is_metadata_disk(disk_of(members.leader or "")) or self._seconds() < self._lead_after:
-            return False
-        for member in members.members:
-            if member.voter and member.alive and (disk := own.get(disk_of(member.name))) and not disk.problem:
-                self._lead_after = self._seconds() + LEAD_PAUSE * self._dead_after
-                await client.membership.transfer(member.name)
-                return True
-        return False
-
-    def let_go(self, members: Members) -> None:
-        """Of those on which the cluster has no member: forget the absent ones that are not expected back, and retire
-        the others with the machine's last data disk."""
-        machine = self._machine
-        seated = {disk_of(member.name) for member in members.members}
-        has_data = not all(map(is_metadata_disk, machine.notes.disks))
-        for name, known in machine.absent().items():
-            is_expected = has_data and machine.is_named(known.path) and not known.is_replaced
-            if is_metadata_disk(name) and name not in seated and not is_expected:
-                machine.forget(name)
-                if not machine.is_named(known.path):
-                    self._tell(f"the metadata has moved from {known.path}; erase that folder, as it holds the key")
-        for name, disk in self._own().items():
-            if not has_data and name not in seated and disk.record is not None and not disk.record.member:
-                machine.retire(disk)
+    def note_request_to_lead(self) -> None:
+        self._lead_after = self._seconds() + LEAD_PAUSE * self._dead_after

@@ -32,15 +32,24 @@ def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
     return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
 
 
-def _place(machine: Machine, disk: Disk) -> restore.Place:
+def _member_folder(machine: Machine, disk: Disk) -> restore.Destination:
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
-    return restore.Place(folder.files, disk.lane, f"{folder.root}/{METADATA}", machine.options.store)
+    return restore.Destination(folder.files, disk.lane, f"{folder.root}/{METADATA}", machine.options.store)
+
+
+def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
+    """The member's folder with this name on a disk that is present."""
+    assert disk.contents is not None and disk.contents.folder is not None
+    folder = disk.contents.folder
+    member = disk.lineages.get(name)
+    path = disk.path if name == METADATA else f"{disk.path}/{name}"
+    return restore.Base(path, folder.files, f"{folder.root}/{name}", member.logged if member else None)
 
 
 def cluster_of(machine: Machine) -> restore.Cluster:
     addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine) if record.port)
-    return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.notes.members)))
+    return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.config.members)))
 
 
 def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
@@ -51,14 +60,17 @@ def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
 def doubts(machine: Machine) -> list[str]:
     """The named folders in which a member may still lie.  It would know more than a backup, so the owner must give
     each of them up first."""
-    return [
-        f"{disk.path} {complaint}" for disk in machine.disks if not disk.is_present or disk.problem
-        if (complaint := machine.complaint(disk)) and not (disk.contents and disk.contents.record)
-    ]  # fmt: skip
+    found = []
+    for disk in machine.disks:
+        is_known_disk = disk.contents is not None and disk.contents.record is not None
+        is_sound = disk.is_present and not disk.problem
+        if not is_known_disk and not is_sound and (trouble := machine.trouble(disk)):
+            found.append(trouble.message(disk.path))
+    return found
 
 
 async def make(
-    machine: Machine, runtime: Runtime, tell: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
+    machine: Machine, runtime: Runtime, log: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
 ) -> str:
     """Make the only member, while no member runs.  Raises CommandFailed.
 
@@ -69,34 +81,34 @@ async def make(
     if not (bases.current or any(record.has_chunks for _, record in disks)):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current:
-        tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
+        log("no metadata member has survived on these disks; looking for a backup on the chunk servers")
     roomy = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
     preferred = [each for each in roomy if each[0] is with_log or each[0].path in first]
     disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
-    name, former = member_name(record.name, record.member_number + 1), machine.notes.epoch
-    place = evolve(_place(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
+    name, former = member_name(record.name, record.member_number + 1), machine.config.epoch
+    place = evolve(_member_folder(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
     least = next_epoch(machine.highest_epoch, runtime.random.random())
-    work = restore.prepare(runtime, cluster_of(machine), place, name, least, tell, bases)
+    work = restore.prepare(runtime, cluster_of(machine), place, name, least, log, bases)
     done = await _unless_one_hangs(Deferred.fromCoroutine(work), [each for each, _ in disks], runtime)
     await place.lane.stop()
     if done is None:
         return _replayed(disk)
-    if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
-        tell(f"this goes on without {', '.join(away)}; if one returns with later changes, `dfs status` tells of them")
-    if disk.record is None or machine.notes.epoch != former:
+    if away := sorted({*machine.config.disks} - {record.name for _, record in disks}):
+        log(f"this goes on without {', '.join(away)}; if one returns with later changes, `dfs status` tells of them")
+    if disk.record is None or machine.config.epoch != former:
         raise CommandFailed("the disks have changed just now", restore.AGAIN)
     port = disk.record.member_port  # other machines know that one
     machine.drop_member(disk)
     await _saved(machine, disk)
     machine.add_member(disk)
     disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=done.epoch)
-    machine.change_side(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
+    machine.change_branch(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
     try:
         await disk.lane.run(restore.install, place)
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
-    disk.is_log_read = machine.is_led = False
+    disk.is_log_read = False
     await machine.remember(done.epoch, done.lineage)
     return ""
 
@@ -115,7 +127,7 @@ async def _unless_one_hangs(work: Deferred[T], disks: Sequence[Disk], runtime: R
 
 
 async def replay(
-    machine: Machine, runtime: Runtime, tell: Callable[[str], None], disk: Disk, elsewhere: tuple[str, ...]
+    machine: Machine, runtime: Runtime, log: Callable[[str], None], disk: Disk, elsewhere: tuple[str, ...]
 ) -> str:
     """Give the stopped member on this disk the tables of the backup, if its log goes on from there.
 
@@ -128,7 +140,7 @@ async def replay(
     if disk.contents.is_full:
         raise CommandFailed(f"{disk.path} is too full for new ones")
     cluster = restore.Cluster(machine.key, (*cluster_of(machine).chunk_servers, *elsewhere))
-    await restore.replay(runtime, cluster, _place(machine, disk), tell)
+    await restore.replay(runtime, cluster, _member_folder(machine, disk), log)
     return f"{_replayed(disk)} Check that disk."
 
 
@@ -142,27 +154,27 @@ async def _saved(machine: Machine, disk: Disk) -> None:
         raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", restore.AGAIN)
 
 
-async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
+async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:
     """Returns what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
 
     The cluster may have gained members while it was unfinished.  Then a failure is only told, because it must not stand
     in the way of a start, or of a recovery from the loss of those members."""
     for disk, record in _sound_disks(machine):
-        if not machine.notes.epoch or not machine.has_current_member(record):
+        if not machine.config.epoch or not machine.has_current_member(record):
             continue
-        place, is_unfinished = _place(machine, disk), False
+        place, is_unfinished = _member_folder(machine, disk), False
         with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
             is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, place), HANGS_AFTER, runtime.reactor)
         if is_unfinished:
             servers.has_members = True
-            meta = machine.own_side
+            meta = machine.branch_addresses
             client = connect(meta, runtime=runtime, login=evolve(machine.login, meta=meta))
             try:
-                return await restore.finish(runtime, cluster_of(machine), place, meta, client, tell)
+                return await restore.finish(runtime, cluster_of(machine), place, meta, client, log)
             except CommandFailed as failure:
-                if list(machine.notes.members) == [record.member]:
+                if list(machine.config.members) == [record.member]:
                     raise
-                tell(f"files that are newer than the restored backup are still missing: {failure.message}")
+                log(f"files that are newer than the restored backup are still missing: {failure.message}")
             finally:
                 await client.close()
     return ""

@@ -43,8 +43,8 @@ from dfs.serve.network import PEER_PORT
 MIN_SECRET = 24  # characters
 MAX_CONNECTIONS = 128
 INTERVAL = 2.0
-PATIENCE = 3.0
-TIMEOUT = 10.0
+CONNECT_TIMEOUT = 3.0
+CALL_TIMEOUT = 10.0
 OTHER_LIST = "has other --peers: give all machines the same list"
 
 
@@ -69,8 +69,8 @@ def obstacle(own: PeerState, answers: Mapping[str, PeerState], silent: Mapping[s
 
 @implementer(IService)
 class Peers:
-    def __init__(self, machine: Machine, secret: bytes, runtime: Runtime, tell: Callable[[str], None]) -> None:
-        self._machine, self._runtime, self._tell = machine, runtime, tell
+    def __init__(self, machine: Machine, secret: bytes, runtime: Runtime, log: Callable[[str], None]) -> None:
+        self._machine, self._runtime, self._log = machine, runtime, log
         self._start = runtime.entropy(16)
         self._identity = Identity(Role.META, machine.name, b"", b"", KeyRing(hashlib.sha256(secret).digest()))
 
@@ -91,7 +91,7 @@ class Peers:
         told = ""
         while reason := await self._try_to_enter():
             if reason != told:
-                self._tell(f"waiting for the peers: {reason}")
+                self._log(f"waiting for the peers: {reason}")
             told = reason
             await pause(self._runtime.reactor, INTERVAL)
 
@@ -104,7 +104,7 @@ class Peers:
             machine.peer_members = {
                 member.name: member.address
                 for each in answers.values()
-                if each.cluster == machine.cluster and each.epoch >= machine.notes.epoch and each.start != self._start
+                if each.cluster == machine.cluster and each.epoch >= machine.config.epoch and each.start != self._start
                 for member in each.members
             }
             foreign = [host for host, each in answers.items() if each.cluster not in ("", machine.cluster)]
@@ -114,7 +114,7 @@ class Peers:
             faults += [error.message for error in silent.values() if isinstance(error, Forbidden)]
             for fault in faults:
                 if fault not in told:
-                    self._tell(f"the peer {fault}")
+                    self._log(f"the peer {fault}")
             told = faults
             await pause(self._runtime.reactor, INTERVAL)
 
@@ -139,10 +139,10 @@ class Peers:
     async def _ask(self, host: str, wants_invitation: bool = False) -> PeerState:
         """Raises DFSError."""
         address = str(Address(host, PEER_PORT))
-        dialing = dial.connect(self._runtime, address, self._identity, Purpose.CONTROL, timeout=PATIENCE)
+        dialing = dial.connect(self._runtime, address, self._identity, Purpose.CONTROL, timeout=CONNECT_TIMEOUT)
         try:
             with closing(await cancellable(dialing, lambda late: late.close())) as connection:
-                answer = await cancellable(connection.call(AskPeer(wants_invitation), TIMEOUT))
+                answer = await cancellable(connection.call(AskPeer(wants_invitation), CALL_TIMEOUT))
         except Forbidden:
             raise Forbidden(f"{host} has another DFS_PEER_SECRET") from None
         assert isinstance(answer, PeerState)
@@ -166,14 +166,14 @@ class Peers:
         own = [record for _, record in machine.in_use() if machine.has_current_member(record)]
         members = tuple(PeerMember(record.member, str(Address(machine.host, record.member_port))) for record in own)
         cluster, hosts = machine.cluster if machine.key else "", tuple(sorted(machine.options.peers))
-        return PeerState(machine.name, self._start, cluster, machine.notes.epoch, hosts, members)
+        return PeerState(machine.name, self._start, cluster, machine.config.epoch, hosts, members)
 
     async def _answer(self, asker: str, request: AskPeer) -> object:
         answer = self._state()
         if request.wants_invitation and self._machine.in_use():
             admin = self._machine.login
             with suppress(DFSError):  # the peer tells that it got no invitation, and asks again
-                async with connect(admin.meta, runtime=self._runtime, patience=PATIENCE, login=admin) as client:
+                async with connect(admin.meta, runtime=self._runtime, patience=CONNECT_TIMEOUT, login=admin) as client:
                     disks = tuple(node.name for node in await client.operator.nodes() if machine_of(node.name) == asker)
                     login = evolve(await make_invitation(client.users, self._runtime), meta=admin.meta)
                     answer = evolve(answer, invitation=login.line(), disks=disks)

@@ -35,11 +35,12 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import network
-from dfs.serve.contents import NO_KEY, FolderContents, look
+from dfs.serve.bases import choose_base
+from dfs.serve.contents import FolderContents, look
 from dfs.serve.disk import HANGS_AFTER
+from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.launching import STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import ServeOptions
-from dfs.serve.precedence import newest
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import GATEWAY, GatewayAddresses
 from dfs.serve.system import Folder, ISystem
@@ -82,8 +83,7 @@ def newest_first(members: Sequence[Member]) -> list[Member]:
     """The order in which they are tried."""
     left, found = sorted(members, key=lambda each: (each.end.term, each.end.index), reverse=True), []
     while left:
-        found.append(newest(left, lambda each: each.lineage, Lineage()))
-        left.remove(found[-1])
+        found.append(left.pop(choose_base([each.lineage for each in left], Lineage()).index))
     return sorted(found, key=lambda each: not each.is_sound)
 
 
@@ -168,12 +168,12 @@ class ReadOnlyCluster:
 
     def __init__(
         self, options: ServeOptions, system: ISystem, launcher: ILauncher, runtime: Runtime, signals: Sequence[int],
-        tell: Callable[[str], None],
+        log: Callable[[str], None],
     ) -> None:  # fmt: skip
         self.disks: list[NamedDisk] = []
         self.source = ""
         self._options, self._system, self._launcher, self._runtime = options, system, launcher, runtime
-        self._signals, self._tell = signals, tell
+        self._signals, self._log = signals, log
         self._host = options.address or network.LOOPBACK
         self._key, self._key_path, self._meta = b"", "", ""
         self._starts: list[Start] = []  # the member is the first
@@ -185,27 +185,28 @@ class ReadOnlyCluster:
     async def find_disks(self) -> None:
         """Raises CommandFailed."""
         found = await self._with_disk_of_base([await self._look(path) for path in self._options.folders])
-        complaints = []
+        messages = []
         for seen in found:
             if seen.folder is None or seen.record is None or seen.record.is_retired:
-                complaints.append(f"{seen.path} {seen.problem or 'is no disk of a cluster'}")
-            elif twin := next((each for each in self.disks if each.record.name == seen.record.name), None):
-                complaints.append(f"{seen.path} holds the same disk as {twin.path}")
-                if twin.path != seen.path:
-                    raise CommandFailed(complaints[-1], "name only the one that you want to read", 2)
+                messages.append(f"{seen.path} {seen.problem or 'is no disk of a cluster'}")
+            elif clone := next((each for each in self.disks if each.record.name == seen.record.name), None):
+                messages.append(f"{seen.path} holds the same disk as {clone.path}")
+                if clone.path != seen.path:
+                    raise CommandFailed(messages[-1], "name only the one that you want to read", 2)
             else:
                 self.disks.append(NamedDisk(seen.path, seen.folder, seen.record, seen.is_plain))
         for other in (each for each in self.disks if each.record.cluster != self.disks[0].record.cluster):
             message = f"{self.disks[0].path} and {other.path} belong to different clusters"
             raise CommandFailed(message, "name the disks of one cluster", 2)
         if not (keys := [seen.key for seen in found if seen.key]):
-            raise CommandFailed("; ".join([*complaints, *(f"{each.path} {NO_KEY}" for each in self.disks)]), "", 2)
+            messages += [Trouble(Cause.NO_KEY).message(each.path) for each in self.disks]
+            raise CommandFailed("; ".join(messages), "", 2)
         self._key = max(keys, key=lambda key: Ring.decode(key).version)
-        for complaint in complaints:
-            self._tell(complaint)
+        for message in messages:
+            self._log(message)
 
     async def _with_disk_of_base(self, named: list[FolderContents]) -> list[FolderContents]:
-        """The disk that --from lies on need not be named, and takes the place of its twin."""
+        """The disk that --from lies on need not be named, and takes the place of its clone."""
         base = self._options.base
         for path in (base, os.path.dirname(base)) if base else ():
             own = next((seen for seen in named if seen.path == path), None) or await self._look(path)
@@ -232,12 +233,12 @@ class ReadOnlyCluster:
             try:
                 members.append(await self._runtime.threads.run(inspect, disk))
             except (RaftError, DiskError) as error:
-                self._tell(f"the metadata on {disk.path} cannot be used: {error}")
+                self._log(f"the metadata on {disk.path} cannot be used: {error}")
         for member in newest_first(members):
             if not (why := await self._try(member.disk, scratch, f"{folder}/{METADATA}")) or self._signals:
                 self.source = self._options.base or member.disk.path
                 return
-            self._tell(f"the metadata on {member.disk.path} cannot be used: {why}")
+            self._log(f"the metadata on {member.disk.path} cannot be used: {why}")
         hint = "name a disk with a sound `metadata` folder too; only --recover loads a backup, and it writes"
         raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
 
@@ -325,7 +326,7 @@ class ReadOnlyCluster:
         for start in [each for each in self._starts if each.has_ended and not self._signals]:
             if start is self._starts[0] or start.name == GATEWAY:
                 raise CommandFailed(f"{start.name} has ended: {start.words}")
-            self._tell(f"{start.name} is not served: {start.words}")
+            self._log(f"{start.name} is not served: {start.words}")
             self._starts.remove(start)
 
     async def stop(self) -> None:

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import nullcontext, suppress
 from typing import Any
 
@@ -31,10 +31,13 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, member_name
 
-VERSION = 2
+VERSION = 3
 RECORD_FILES = both(DISK_FILE)
 KEY_FILES = both(KEY_FILE)
 UNKNOWN_EPOCH = -1
+STORED_AS = {"config": "notes"}
+"""The fields of a record that have another name in the file."""
+
 KEEP = (
     "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
     "otherwise keep it as it is, and see doc/something-is-wrong.md"
@@ -58,14 +61,17 @@ class KnownDisk:
 
 
 @frozen
-class Notes:
-    """What a machine knows. Each of its disks has a copy, but one with a member of another side keeps that side's.
+class MachineConfig:
+    """The disks of a machine, and the members that it follows.
+
+    Each of its disks has a copy.  A disk with a member of another branch keeps the copy of that branch.
 
     :ivar disks: by name.
     :ivar members: the addresses of the cluster's metadata members, by name.
-    :ivar epoch: names the side that these members are of.  It is 0 until the first recovery.
+    :ivar epoch: names the branch that these members are of.  It is 0 until the first recovery.
     :ivar is_founding: the first member has not led yet.
     :ivar named_in: the epoch in which a new disk last got its name here.
+    :ivar last_number: the highest in the name of a forgotten disk.  That disk may return, so no new one gets it.
     """
 
     disks: Mapping[str, KnownDisk] = field(factory=dict)
@@ -74,6 +80,7 @@ class Notes:
     revision: int = 0
     is_founding: bool = False
     named_in: int = 0
+    last_number: int = 0
 
 
 @frozen
@@ -105,7 +112,7 @@ class DiskRecord:
     cluster: str
     name: str
     port: int
-    notes: Notes
+    config: MachineConfig
     member_number: int = 0
     member_port: int = 0
     is_retired: bool = False
@@ -127,29 +134,29 @@ def _checksum(fields: Mapping[str, Any]) -> int:
 
 
 def encode(record: DiskRecord) -> bytes:
-    fields = {"version": VERSION, **asdict(record)}
+    fields = {"version": VERSION} | {STORED_AS.get(name, name): value for name, value in asdict(record).items()}
     return json.dumps({**fields, "checksum": _checksum(fields)}, indent=1).encode() + b"\n"
 
 
 def decode(content: bytes) -> DiskRecord:
-    """Version 1 has no checksum. Raises ValueError with the end of a sentence that begins with the file's name."""
+    """Version 1 has no checksum. Raises ValueError with the end of a message that begins with the file's name."""
     damaged = ValueError(f"is damaged: {KEEP}")
     try:
         fields = json.loads(content)
         checksum = fields.pop("checksum", None)
-        if checksum != _checksum(fields) and (checksum is not None or fields["version"] == VERSION):
+        if checksum != _checksum(fields) and (checksum is not None or fields["version"] in (2, VERSION)):
             raise damaged
-        if (version := fields.pop("version")) not in (1, VERSION):
+        if (version := fields.pop("version")) not in (1, 2, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
-        notes = fields.pop("notes")
+        config = fields.pop(STORED_AS["config"])
         fields.pop("sets_member_aside", None)
-        notes.pop("continues", None)
-        if version == 1 and notes["epoch"]:  # two recoveries could get the same epoch then
+        config.pop("continues", None)
+        if version == 1 and config["epoch"]:  # two recoveries could get the same epoch then
             fields["member_epoch"] = UNKNOWN_EPOCH
         if recovery := fields.get("recovery"):
             fields["recovery"] = Recovery(**recovery)
-        disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
-        return DiskRecord(notes=Notes(disks, **notes), **fields)
+        disks = {name: KnownDisk(**each) for name, each in config.pop("disks").items()}
+        return DiskRecord(config=MachineConfig(disks, **config), **fields)
     except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):
         raise damaged from None
 
@@ -178,6 +185,16 @@ def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[st
     write_both(files, f"{root}/{DISK_FILE}", encode(record), has_draft=True)
 
 
+def secret_paths(root: str, names: Iterable[str]) -> list[str]:
+    """The files that may hold these secrets."""
+    return [path for name in names for path in (*_leftovers(root, name), f"{root}/{name}")]
+
+
+def _leftovers(root: str, name: str) -> tuple[str, str]:
+    """What `dfs serve` or `dfs key` leaves if it is killed while it replaces this secret."""
+    return f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}"
+
+
 def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
     """Whether the file has this content, or a later step of a key rotation.
 
@@ -193,8 +210,7 @@ def _is_up_to_date(files: IDisk, path: str, content: bytes) -> bool:
 
 
 def _erase_leftovers(files: IDisk, root: str, name: str) -> None:
-    """Erase what `dfs serve` or `dfs key` left when it was killed while it replaced this secret."""
-    for path in filter(files.exists, (f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}")):
+    for path in filter(files.exists, _leftovers(root, name)):
         with erasing(files, path):
             files.unlink(path)
             files.sync_folder(root)

@@ -57,7 +57,7 @@ async def send(machine: Machine, runtime: Runtime) -> str:
             if runtime.reactor.seconds() > end and asking.exists():
                 raise CommandFailed("the running `dfs serve` does not answer", STOP, 5)
             if runtime.reactor.seconds() > end:  # large tables take long
-                await machine.tend_once()
+                await machine.poll_once()
                 if await _busy_disk(machine) is None:
                     raise CommandFailed("the running `dfs serve` has ended before it answered", AGAIN, 5)
             await pause(runtime.reactor, POLL)

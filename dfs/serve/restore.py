@@ -44,15 +44,15 @@ from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import ILane, Runtime
-from dfs.serve.precedence import newest
+from dfs.serve.bases import choose_base
 
 UNFINISHED = "restore.json"
-PATIENCE = 30.0
+REQUEST_TIMEOUT = 30.0
 AGAIN = "nothing was deleted; run this command again, without any disk that is broken"
 
 
 @frozen
-class Place:
+class Destination:
     """The folder of a member, and the lane on which its disk is touched.
 
     :ivar has_log: a member without tables lies there, and its log may be replayed.
@@ -84,7 +84,7 @@ class Base:
 
     :ivar path: what the owner calls it.
     :ivar lineage: None if it is not known.
-    :ivar lost: the disks of the other voters of its side.
+    :ivar lost: the disks of the other voters of its branch.
     :ivar has_every_change: it is one of at most two voters.
     """
 
@@ -100,9 +100,9 @@ class Base:
 class Bases:
     """What a recovery may go on from, besides the backups.
 
-    :ivar current: those of the side that was served.  They go before the backups, and these before the ``others``.
+    :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
     :ivar served: the position that this machine remembers.
-    :ivar ending: the folders that the owner gives up with this command.  If it overrules a side, the owner has named
+    :ivar ending: the folders that the owner gives up with this command.  If it overrules a branch, the owner has named
         the base, and no backup is looked at.
     """
 
@@ -144,15 +144,15 @@ _ENDING: Codec[EndForks] = Codec(EndForks, 1)
 
 
 async def prepare(
-    runtime: Runtime, cluster: Cluster, place: Place, member: str, epoch: int, tell: Callable[[str], None],
+    runtime: Runtime, cluster: Cluster, place: Destination, member: str, epoch: int, log: Callable[[str], None],
     bases: Bases = Bases(),
 ) -> Restored | None:  # fmt: skip
     """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
     is_optional = bool(bases.current)  # a member needs no chunk server to go on
-    settings = Settings(cluster.key, (), cluster.chunk_servers, True, is_optional, PATIENCE, is_optional)
+    settings = Settings(cluster.key, (), cluster.chunk_servers, True, is_optional, REQUEST_TIMEOUT, is_optional)
     search = Rebuild(runtime, settings, lambda _: None)
     try:
-        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, place, tell)
+        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, place, log)
         try:
             if not (base or wall_ms):
                 _refuse_nothing(cluster, bases)
@@ -169,7 +169,7 @@ async def prepare(
             await place.lane.run(folder.close)
         if more:  # they may have a newer backup, and higher ids
             wider = Cluster(cluster.key, tuple(dict.fromkeys((*cluster.chunk_servers, *more))))
-            return await prepare(runtime, wider, place, member, epoch, tell, bases)
+            return await prepare(runtime, wider, place, member, epoch, log, bases)
         progress = Progress(
             wall_ms, cluster.chunk_servers, absent, done.known_below, done.unknown, done.last_id, done.multiparts,
             done.expiring, done.mirrors, ending=_ENDING.encode(bases.ending).hex(),
@@ -201,14 +201,15 @@ def _choice(lineage: Lineage, bases: Bases) -> Choice:
     return Choice.NONE if all(contains(lineage, fork.lineage) for fork in bases.ending.forks) else Choice.FORCED
 
 
-async def replay(runtime: Runtime, cluster: Cluster, place: Place, tell: Callable[[str], None]) -> None:
+async def replay(runtime: Runtime, cluster: Cluster, place: Destination, log: Callable[[str], None]) -> None:
     """Step 1 only where the log goes on, so that nobody has to decide.  Chunk servers may be away, because any backup
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
-    search = Rebuild(runtime, Settings(cluster.key, (), cluster.chunk_servers, True, True, PATIENCE), lambda _: None)
+    settings = Settings(cluster.key, (), cluster.chunk_servers, True, True, REQUEST_TIMEOUT)
+    search = Rebuild(runtime, settings, lambda _: None)
     try:
         if len(await place.lane.run(recent_replays, place.disk, place.folder, runtime.wall_time())) >= MOST_REPLAYS:
             raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
-        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, place, tell)
+        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, place, log)
         if not await place.lane.run(_replay, folder, place, runtime.wall_time()):
             outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
@@ -220,14 +221,14 @@ async def replay(runtime: Runtime, cluster: Cluster, place: Place, tell: Callabl
     await search.close()
 
 
-def _replay(folder: RestoredFolder, place: Place, now: float) -> bool:
+def _replay(folder: RestoredFolder, place: Destination, now: float) -> bool:
     with closing(folder):
         return _leave_to_the_log(folder, place, now)
 
 
 async def _load_newest(
-    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, place: Place,
-    tell: Callable[[str], None],
+    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, place: Destination,
+    log: Callable[[str], None],
 ) -> tuple[RestoredFolder, Base | None, int]:  # fmt: skip
     """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
     ring, backups = Ring.decode(cluster.key), [] if bases.is_named else backups[::-1]
@@ -241,7 +242,7 @@ async def _load_newest(
         folder = await place.lane.run(RestoredFolder, place.disk, place.draft, ring.cluster, open_tables, place.engine)
         if not left:
             return folder, None, 0
-        left.remove(base := newest(left, lineage_of, bases.served))
+        base = left.pop(choose_base([lineage_of(each) for each in left], bases.served).index)
         try:
             if isinstance(base, Base):
                 await place.lane.run(folder.copy_member, base.disk, base.folder)
@@ -250,9 +251,9 @@ async def _load_newest(
         except (ValueError, StoreCorrupt, StorageCorrupt, NotFound) as error:
             why = str(error) if isinstance(error, BadBackup) else f"is damaged: {error}"
             if isinstance(base, Base):
-                tell(f"the metadata on {base.path} {why}")
+                log(f"the metadata on {base.path} {why}")
             else:
-                tell(f"the backup of the metadata from {_when(base.created_ms)} {why}")
+                log(f"the backup of the metadata from {_when(base.created_ms)} {why}")
             await place.lane.run(folder.close)
         except Exception:
             await place.lane.run(folder.close)
@@ -267,7 +268,9 @@ async def _position(search: Rebuild, backup: Candidate) -> Lineage | None:
     return None
 
 
-async def _load_backup(search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, place: Place) -> int:
+async def _load_backup(
+    search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, place: Destination
+) -> int:
     """Returns its time.  Raises ValueError."""
 
     def key_of(head: BackupHead) -> bytes:
@@ -286,7 +289,7 @@ async def _load_backup(search: Rebuild, backup: Candidate, ring: Ring, folder: R
     return reader.head.wall_ms
 
 
-def _leave_to_the_log(folder: RestoredFolder, place: Place, unasked_at: float | None = None) -> bool:
+def _leave_to_the_log(folder: RestoredFolder, place: Destination, unasked_at: float | None = None) -> bool:
     """Whether the log can go on from the backup.  The member then has its tables.
 
     :param unasked_at: the wall time, if no person has asked for this.
@@ -308,48 +311,54 @@ def _feed(reader: BackupReader, sink: ISnapshotSink, chunk: bytes) -> None:
         sink.write(block)
 
 
-def _write_progress(place: Place, progress: Progress) -> None:
+def _write_progress(place: Destination, progress: Progress) -> None:
     with closing(place.disk.open(f"{place.draft}/{UNFINISHED}", create=True)) as file:
         file.pwrite([json.dumps(asdict(progress)).encode()], 0)
         file.sync()
     place.disk.sync_folder(place.draft)
 
 
-def install(place: Place) -> None:
+def install(place: Destination) -> None:
     """Step 2.  Blocks; raises DiskError."""
     place.disk.rename(place.draft, place.folder)
     place.disk.sync_folder(dirname(place.folder))
 
 
-def is_unfinished(place: Place) -> bool:
+def is_unfinished(place: Destination) -> bool:
     """Whether step 3 is due.  Blocks; raises DiskError."""
     return bool(place.disk.exists(f"{place.folder}/{UNFINISHED}"))
 
 
-def _read_progress(place: Place) -> Progress:
+def _read_progress(place: Destination) -> Progress:
     with closing(place.disk.open(f"{place.folder}/{UNFINISHED}", writable=False)) as file:
         return Progress(**json.loads(file.pread(file.size(), 0)))
 
 
-def _end_progress(place: Place) -> None:
+def _end_progress(place: Destination) -> None:
     place.disk.unlink(f"{place.folder}/{UNFINISHED}")
     place.disk.sync_folder(place.folder)
 
 
 async def finish(
-    runtime: Runtime, cluster: Cluster, place: Place, meta: tuple[str, ...], client: Client, tell: Callable[[str], None]
+    runtime: Runtime,
+    cluster: Cluster,
+    place: Destination,
+    meta: tuple[str, ...],
+    client: Client,
+    log: Callable[[str], None],
 ) -> str:
     """Step 3, once the member and the chunk servers run.  Returns what may be missing.  Raises CommandFailed.
 
     :param client: logged in as admin.
-    :param tell: gets a sentence for each file that did not come back.
+    :param log: gets a message for each file that did not come back.
     """
 
     try:
         progress = await place.lane.run(_read_progress, place)
         addresses = tuple(dict.fromkeys((*cluster.chunk_servers, *progress.chunk_servers)))
-        settings = Settings(cluster.key, meta, addresses, False, True, PATIENCE, may_find_none=bool(progress.path))
-        rebuild = Rebuild(runtime, settings, teller(tell))
+        is_of_member = bool(progress.path)
+        settings = Settings(cluster.key, meta, addresses, False, True, REQUEST_TIMEOUT, may_find_none=is_of_member)
+        rebuild = Rebuild(runtime, settings, findings_logger(log))
         ending = _ENDING.decode(bytes.fromhex(progress.ending)) if progress.ending else NO_FORKS
         report = await rebuild.run(progress.known_below, range(*progress.unknown), ending)
         if silent := [each for each in report.absent if each in cluster.chunk_servers and not progress.path]:
@@ -359,7 +368,7 @@ async def finish(
             info = part.info
             if part.last and info.count and info.file_id <= progress.last_id and info.file_id not in rebuild.whole:
                 gone += 1
-                tell(f"the chunks of {info.name!r} are gone{' (it was deleted or replaced)' if part.is_past else ''}")
+                log(f"the chunks of {info.name!r} are gone{' (it was deleted or replaced)' if part.is_past else ''}")
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
         await place.lane.run(_end_progress, place)
     except DFSError as error:
@@ -373,14 +382,14 @@ def _when(wall_ms: int) -> str:
     return f"{datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}"
 
 
-def teller(tell: Callable[[str], None]) -> Callable[[Finding], None]:
-    """Gives ``tell`` a sentence for each file that did not come back."""
+def findings_logger(log: Callable[[str], None]) -> Callable[[Finding], None]:
+    """Gives ``log`` a message for each file that did not come back."""
 
     def show(finding: Finding) -> None:
         if finding.verdict is Verdict.INCOMPLETE:
-            tell(f"{finding.name!r} is not complete on the disks, and is left out: {finding.sentence}")
+            log(f"{finding.name!r} is not complete on the disks, and is left out: {finding.sentence}")
         elif finding.verdict is Verdict.REFUSED:
-            tell(f"{finding.name!r} is left out: {finding.sentence}")
+            log(f"{finding.name!r} is left out: {finding.sentence}")
 
     return show
 

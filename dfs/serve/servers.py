@@ -119,9 +119,10 @@ class Running:
 
 
 class Servers:
-    """:ivar has_gateway: the gateway is held back until the steward has seen the cluster.
+    """:ivar has_gateway: the gateway is held back until the reconciler has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
-    :ivar dismissed: members that are stopped, so that their folders can be deleted.
+    :ivar cleared: the members that may run.  Those that are ``held_back`` were put back to an older state.
+    :ivar dismissed: members that are stopped, so that their folders can be set aside.
     :ivar restarts: how often each server has ended by itself and was started again, since this was cleared.
     :ivar is_terse: an end that was told lately is not told again, because the owner knows its cause.
     :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
@@ -135,28 +136,31 @@ class Servers:
         launcher: ILauncher,
         key_file: IKeyFile,
         runtime: Runtime,
-        tell: Callable[[str], None],
+        log: Callable[[str], None],
     ) -> None:
         self.doors = doors
         self.mirrors: dict[str, list[str]] = {}
         self.ledger = Ledger()
         self.has_gateway = False
         self.has_members = True
+        self.cleared: set[str] = set()
+        self.held_back: set[str] = set()
         self.dismissed: set[str] = set()
         self.restarts: Counter[str] = Counter()
         self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
         self.is_terse = False
-        self._tell, self._told = tell, deque[str](maxlen=16)
-        self._supervisor = Supervisor(runtime.reactor.seconds, self._tell_end)
+        self._log = log
+        self._logged = deque[str](maxlen=16)
+        self._supervisor = Supervisor(runtime.reactor.seconds, self._log_end)
         self._running: dict[str, Running] = {}
         self._other_starts = 0
         self._shortage = "", 0.0  # and until when
         self._known: tuple[int, set[str]] = 0, set()  # members' addresses that the others of this version can know
 
-    def _tell_end(self, sentence: str) -> None:
-        if not (self.is_terse and sentence in self._told):
-            self._told.append(sentence)
-            self._tell(sentence)
+    def _log_end(self, message: str) -> None:
+        if not (self.is_terse and message in self._logged):
+            self._logged.append(message)
+            self._log(message)
 
     def restart_others(self) -> None:
         """Chunk servers and the gateway forget members that were given up, and that may still run elsewhere."""
@@ -164,13 +168,13 @@ class Servers:
 
     @property
     def _others_version(self) -> int:
-        return self._other_starts + self._machine.recoveries_followed
+        return self._other_starts + self._machine.branch_changes
 
     @property
     def shortage(self) -> str:
-        """The sentence about the latest server that was killed for lack of memory, or ""."""
-        sentence, until = self._shortage
-        return sentence if self._reactor.seconds() < until else ""
+        """The message about the latest server that was killed for lack of memory, or ""."""
+        message, until = self._shortage
+        return message if self._reactor.seconds() < until else ""
 
     def runs(self, plugin: str) -> bool:
         return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
@@ -182,17 +186,17 @@ class Servers:
         """Whether it has ended for good, because the cluster has removed it."""
         return name in self._running and self._running[name].is_removed
 
-    def last_words(self, name: str) -> str:
+    def exit_message(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""
         ending = self._running[name].ending() if name in self._running else None
         return ending.words if ending else ""
 
-    def tend(self) -> None:
+    def poll(self) -> None:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
         if self._known[0] != self._others_version or not self._known[1]:
-            self._known = self._others_version, {*self._machine.notes.members.values()}
+            self._known = self._others_version, {*self._machine.config.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
@@ -201,9 +205,6 @@ class Servers:
                 self._shortage = f"{name} on {self._machine.name} has ended: {latest.words}", now + SHORTAGE_LASTS
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
                 running.update(wanted[name])
-                disk = running.wanted.disk
-                if running.is_removed and running.wanted.plugin == "dfs-chunk" and disk and disk.record:
-                    self._machine.retire(disk)
             elif running.has_ended:
                 del self._running[name]
             else:
@@ -219,7 +220,7 @@ class Servers:
         version, known = self._known
         if known and version == self._others_version and known.isdisjoint(answering):
             self.restart_others()
-        self._known = version, {*self._machine.notes.members.values()}
+        self._known = version, {*self._machine.config.members.values()}
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
@@ -239,9 +240,9 @@ class Servers:
             if disk.saved is not None:
                 if record.has_chunks:
                     yield self._chunk_server(disk, record)
-                is_member = machine.has_current_member(record) and record.member in machine.cleared - self.dismissed
+                is_member = machine.has_current_member(record) and record.member in self.cleared - self.dismissed
                 # A member that was removed while its disk was away may have the port of its successor.
-                has_port = record.member_port not in members or record.member in machine.notes.members
+                has_port = record.member_port not in members or record.member in machine.config.members
                 if self.has_members and is_member and has_port and disk.saved.member == record.member:
                     members[record.member_port] = self._member(disk, record)
         yield from members.values()
@@ -273,13 +274,13 @@ class Servers:
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine, own = self._machine, str(Address(self._machine.host, record.member_port))
-        # One name for each address: the notes of a disk that was put back may give a port to a former member too.
-        names = {address: name for name, address in machine.notes.members.items() if name != record.member}
-        peers = {name: address for address, name in {**names, own: record.member}.items()}
+        # One name for each address: the config of a disk that was put back may give a port to a former member too.
+        names = {address: name for name, address in machine.config.members.items() if name != record.member}
+        peers = {name: machine.unless_avoided(address) for address, name in {**names, own: record.member}.items()}
         arguments = (
             *self._common(record.member, os.path.join(disk.path, METADATA), record.member_port),
             f"--peers={','.join(f'{name}={address}' for name, address in peers.items())}",
-            *(() if machine.notes.is_founding else ("--join",)),
+            *(() if machine.config.is_founding else ("--join",)),
             "--invitations",
         )
         return Wanted(record.member, "dfs-meta", arguments, (disk.path, own), disk, peers)

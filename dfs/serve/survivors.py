@@ -23,8 +23,8 @@ from dfs.runtime.local_cluster import METADATA, disk_of, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
-from dfs.serve.precedence import lacks
 from dfs.serve.record import Recovery
+from dfs.serve.rollback import lacks
 from dfs.serve.servers import Servers
 from dfs.serve.system import Folder
 
@@ -59,7 +59,7 @@ class Survivor:
 
 
 async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
-    """Also those of other sides. Returns why the other members are unusable too, by path."""
+    """Also those of other branches. Returns why the other members are unusable too, by path."""
     survivors, errors = [], dict[str, Exception]()
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
@@ -86,12 +86,12 @@ def unusable(errors: Mapping[str, Exception]) -> list[str]:
 
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
-    """Make :meth:`Steward.lone_survivor` the only member. Returns what to tell the owner. Raises CommandFailed."""
-    epoch, disks = machine.notes.epoch, machine.notes.disks
-    lost = [disks[disk_of(name)].path for name in machine.notes.members if name != member and disk_of(name) in disks]
+    """Make the reconciler's lone survivor the only member. Returns what to tell the owner. Raises CommandFailed."""
+    epoch, disks = machine.config.epoch, machine.config.disks
+    lost = [disks[disk_of(name)].path for name in machine.config.members if name != member and disk_of(name) in disks]
     async with members_stopped(servers, runtime):
         survivors, errors = await find(machine, runtime, only=member)
-        if not (survivors and survivors[0].has_tables) or epoch != machine.notes.epoch:
+        if not (survivors and survivors[0].has_tables) or epoch != machine.config.epoch:
             trouble = "lacks its tables" if survivors and not survivors[0].has_tables else "has changed meanwhile"
             raise CommandFailed("; ".join(unusable(errors)) or f"the disk of {member} {trouble}")
         await _decide(machine, survivors[0], runtime)
@@ -102,12 +102,12 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
 
 
 async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> None:
-    """The decision is saved first.  The other member does not run again, and the steward clears its folder."""
+    """The decision is saved first.  The other member does not run again, and the reconciler clears its folder."""
     disk = survivor.disk
     if disk.record is None or disk.record.member != survivor.name:
         raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
     known = max(machine.highest_epoch, survivor.end.epoch)
-    recovery = Recovery(next_epoch(known, runtime.random.random()), machine.notes.epoch)
+    recovery = Recovery(next_epoch(known, runtime.random.random()), machine.config.epoch)
     disk.record = evolve(disk.record, recovery=recovery)
     await machine.saved()
     if disk.saved is None or disk.saved.recovery != recovery:
@@ -119,7 +119,7 @@ async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> Non
 async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
     """It may be repeated after a crash at any step."""
     assert disk.saved is not None
-    former, number = machine.notes.epoch, disk.saved.member_number + 1
+    former, number = machine.config.epoch, disk.saved.member_number + 1
     name, log = member_name(disk.saved.name, number), f"{folder.root}/{METADATA}/raft"
     try:
         work = disk.lane.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
@@ -128,13 +128,15 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
         raise CommandFailed(f"the recovery failed: {disk.path} does not answer", AGAIN) from error
     except (RaftError, DiskError) as error:
         raise CommandFailed(f"the recovery failed: {error}", AGAIN) from error
-    if disk.record is None or machine.notes.epoch != former:
+    if disk.record is None or machine.config.epoch != former:
         raise CommandFailed("the disks have changed just now", "see `dfs status`, then run this command again")
-    disk.record, disk.is_log_read = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None), False
-    members, named_in = {name: str(Address(machine.host, disk.record.member_port))}, machine.notes.named_in
-    machine.note(epoch=epoch, members=members, is_founding=False, named_in=epoch if named_in == former else named_in)
+    disk.record = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None)
+    disk.is_log_read = False
+    members = {name: str(Address(machine.host, disk.record.member_port))}
+    named_in = epoch if machine.config.named_in == former else machine.config.named_in  # this is the same history
+    machine.update_config(epoch=epoch, members=members, is_founding=False, named_in=named_in)
     await machine.saved()
-    await machine.remember(epoch, machine.memory.position)
+    await machine.remember(epoch, machine.last_served.position)
 
 
 async def resume(machine: Machine, runtime: Runtime) -> str:
@@ -144,8 +146,8 @@ async def resume(machine: Machine, runtime: Runtime) -> str:
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None
         recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None
-        if folder and recovery and recovery.continues == machine.notes.epoch and disk.read_log():
-            if disk.member_lineage is None or not lacks(disk.member_lineage.logged, machine.memory.position):
+        if folder and recovery and recovery.continues == machine.config.epoch and disk.read_log():
+            if disk.member_lineage is None or not lacks(disk.member_lineage.logged, machine.last_served.position):
                 await _carry_out(machine, disk, folder, recovery, runtime)
                 return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}"
     return ""

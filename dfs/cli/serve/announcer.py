@@ -23,9 +23,9 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import labels, mounts
 from dfs.serve.machine import Machine
+from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GATEWAY, Servers
 from dfs.serve.service import STUCK_AFTER
-from dfs.serve.steward import Steward, View
 
 COUNT_TIMEOUT = 4.0
 """Seconds after which a start is announced although the leader has not counted the chunks yet."""
@@ -69,17 +69,17 @@ class Announcer:
         self._saved: object = None
         self._ready_at = float("inf")
 
-    async def announce(self, steward: Steward, view: View) -> bool:
+    async def announce(self, reconciler: Reconciler, view: View) -> bool:
         """See :class:`dfs.serve.service.IAnnouncer`."""
         if not self._is_provided:
             self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._tell)
         if not self._has_noted_disks:
             self._has_noted_disks = await self._note_transient_disks()
-        if not (self._gateway_reports(steward) and self._is_provided and self._has_noted_disks):
+        if not (self._gateway_reports(reconciler) and self._is_provided and self._has_noted_disks):
             return False
         if self._ready_at == float("inf"):  # not sooner, or `dfs console` would find no gateway
             self._ready_file.write(b"ready\n")
-        health = await self._counted_health(steward)
+        health = await self._counted_health(reconciler)
         if health is None:
             return False
         self._print(view, health)
@@ -103,18 +103,18 @@ class Announcer:
             self._tell(f"cannot note which disks go with the container: {error.message}")
         return True
 
-    def _gateway_reports(self, steward: Steward) -> bool:
+    def _gateway_reports(self, reconciler: Reconciler) -> bool:
         """Raises CommandFailed if the gateway refuses its flags."""
-        if words := self._servers.last_words(GATEWAY):
+        if words := self._servers.exit_message(GATEWAY):
             raise CommandFailed(f"the gateway cannot start: {words}")
-        status, doors = steward.status, self._servers.doors
+        status, doors = reconciler.status, self._servers.doors
         own = f"{self._machine.host}:{(doors.https or doors.http).port}"
-        return status is not None and any(each["name"] == own for each in status["gateways"])
+        return status is not None and own in status.gateways
 
     async def save_login(self) -> None:
         """Whoever runs `dfs serve` is logged in, at the members' present addresses."""
         machine = self._machine
-        login, paths = machine.login, {known.path: known.mount for known in machine.notes.disks.values()}
+        login, paths = machine.login, {known.path: known.mount for known in machine.config.disks.values()}
         systems = [disk.contents.file_system for disk in machine.disks if disk.contents and disk.is_present]
         roots = {each.mount: each.root for each in systems}
         if (login, paths, roots) != self._saved:
@@ -123,12 +123,12 @@ class Announcer:
             await self._runtime.threads.run(mounts.remember, paths)
             await self._runtime.threads.run(mounts.remember, roots, mounts.ROOTS)
 
-    async def _counted_health(self, steward: Steward) -> Health | None:
+    async def _counted_health(self, reconciler: Reconciler) -> Health | None:
         """None while a start still waits for the leader to count, so that it can tell what the files survive."""
         now = self._runtime.reactor.seconds()
         self._ready_at = min(self._ready_at, now)
         try:
-            health = await steward.health(self._replication)
+            health = await reconciler.health(self._replication)
         except DFSError as error:
             return welcome.unknown(error.message) if now - self._ready_at > STUCK_AFTER else None
         is_counted = health.is_complete and health.survives is not None

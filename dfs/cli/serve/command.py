@@ -358,7 +358,7 @@ def doors_of(
 
 def _other_members(machine: Machine) -> list[str]:
     """The addresses of those on other machines."""
-    others = [address for name, address in machine.notes.members.items() if not machine.is_local(name)]
+    others = [address for name, address in machine.config.members.items() if not machine.is_local(name)]
     return [*others, *machine.options.hints]
 
 

@@ -112,7 +112,7 @@ async def install(
     if options.existing and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
     check_ports(_ports_of(former) if former and await runtime.threads.run(_invocation) else ())
-    if machine.left_out() and len(machine.notes.members) <= 2:
+    if machine.left_out() and len(machine.config.members) <= 2:
         hint = "give it with --metadata; to do without it, see doc/serve.md. Nothing was changed"
         raise CommandFailed(f"the service would not start without the metadata on {machine.left_out()[0]}", hint, 2)
     absent = [at.path for name, at in machine.absent().items() if not (at.is_replaced or is_metadata_disk(name))]
@@ -135,8 +135,8 @@ async def install(
     if not is_there and not options.join:
         print("dfs: none of these folders was a disk yet, so this is a new, empty cluster", file=sys.stderr)
     for disk in machine.disks:
-        if complaint := machine.complaint(disk):
-            print(f"dfs: {disk.path} {complaint}", file=sys.stderr)
+        if trouble := machine.trouble(disk):
+            print(f"dfs: {trouble.message(disk.path)}", file=sys.stderr)
     new = [disk.path for disk in machine.disks if (disk.record and not is_there) or disk in machine.new_disks()]
     await runtime.threads.run(_hand_over, new, user)
     working = machine.in_use()[0][0]
@@ -160,11 +160,11 @@ async def install(
 async def _log_in(machine: Machine, disk: Disk, runtime: Runtime) -> bool:
     """At the members' addresses as the service has noted them on this disk. See :func:`log_in` for the result."""
     while disk.contents is None and not disk.problem:
-        await machine.tend_once()
+        await machine.poll_once()
     record = disk.contents.record if disk.contents else None
     if record is None:
         return False
-    login = evolve(machine.login, meta=tuple(dict.fromkeys((*record.notes.members.values(), *machine.options.hints))))
+    login = evolve(machine.login, meta=tuple(dict.fromkeys((*record.config.members.values(), *machine.options.hints))))
     return bool(await runtime.threads.run(log_in, login))
 
 

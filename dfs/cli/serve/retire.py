@@ -1,6 +1,6 @@
 """`dfs retire`: empty disks or whole machines of `dfs serve`, and have the cluster forget them.
 
-The command drains and removes the chunk servers. The stewards see that and move the metadata members away. Last,
+The command drains and removes the chunk servers. The reconcilers see that and move the metadata members away. Last,
 `dfs serve` deletes the keys from the disk and unlocks it. The cluster does not learn of that, so the command can wait
 for it only on its own machine.
 """

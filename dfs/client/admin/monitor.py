@@ -144,13 +144,14 @@ class Monitor:
         :param replication: the copies that your uploads ask for, if they name a number.  What is said of new files
             and of the room then holds for those.
         """
-        return await self._judge(await self._look(), counts, replication)
+        return await self._judge(await self.look(), counts, replication)
 
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
-        return (await self._look()).document()
+        return (await self.look()).document()
 
-    async def _look(self) -> Look:
+    async def look(self) -> Look:
+        """For `dfs serve`: the answers of which :meth:`status` makes its document."""
         context = self._context
         via = context.caller if context.search.is_over else None
         found = await look(context.runtime, list(context.caller.addresses), via)
@@ -223,7 +224,7 @@ class Monitor:
 
     async def snapshot(self, replication: int | None = None) -> Snapshot:
         """The status, and the counters of every process that answers.  See :meth:`health` for ``replication``."""
-        seen = await self._look()
+        seen = await self.look()
         found = Snapshot(seen.document(), health=await self._judge(seen, True, replication))
         document = found.status
         questions = [self._member(found, each) for each in document["meta"] if each["role"] != "unreachable"]

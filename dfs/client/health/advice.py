@@ -358,6 +358,7 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
         words = [disk.path for disk in layout.machines.get(host, ()) if disk.path]
         ssds = [each.path for each in layout.members if each.host == host and is_metadata_disk(each.disk) and each.path]
         words += [word for path in ssds[:1] for word in ("--metadata", path)]
+        words = words or [dirname(folder)]  # a machine that the cluster does not know, such as one with a clone
         return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *more, *words)
 
     own = f"{paths[served.disk]}/{METADATA}"
@@ -506,7 +507,21 @@ def precautions(facts: Facts) -> list[Advice]:
     if facts.coding and facts.coding.offers_fast_shards and facts.scheme.is_coded:
         reason = "Large uploads then take up to a third less CPU time. Upgrade all clients to 0.5.0 first."
         todo.append(Advice("Turn on fast shards.", reason, commands=(("dfs", "redundancy", "--fast-shards"),)))
-    return [*_better_scheme(facts), *todo, *_faster_metadata(facts)]
+    return [*_better_scheme(facts), *todo, *_faster_metadata(facts), *_superseded_metadata(facts)]
+
+
+def _superseded_metadata(facts: Facts) -> list[Advice]:
+    folders = facts.backups.superseded if facts.backups else ()
+    if not folders:
+        return []
+
+    layout = facts.layout
+    names = []
+    for folder in folders:
+        where = f" on {layout.machine_name(folder.host)}" if len(layout.machines) > 1 else ""
+        names.append(f"{folder.path}{where} ({format_size(folder.length)})")
+    reason = "That is old metadata, from before a disk was away or a recovery. The cluster has all its changes."
+    return [Advice(f"If you need the space, delete {listed(names)}.", reason)]
 
 
 def _faster_metadata(facts: Facts) -> list[Advice]:

@@ -13,7 +13,7 @@ import dfs
 from dfs.metaserver.apply.table import COMMANDS
 
 ROOT = Path(dfs.__file__).parent
-SERVERS = ("chunkserver", "metaserver", "raft", "kv")
+SERVERS = ("chunkserver", "metaserver", "raft", "kv", "serve")
 """The packages that can reach a chunk folder or a member's folder."""
 
 DELETING = frozenset(("unlink", "remove_tree", "truncate", "rmtree", "rmdir", "removedirs"))
@@ -40,6 +40,11 @@ OTHER_DELETIONS = {
     "raft/storage/recovery.py": (2, "segments that a compaction has dropped, or that never got an entry"),
     "raft/storage/segment.py": (2, "a new segment that could not be written"),
     "raft/storage/storage.py": (1, "what an interrupted creation of the log has left"),
+    "serve/disk.py": (1, "the reserved space of a member that is set aside"),
+    "serve/read_only.py": (4, "its own copy of a member, in a temporary folder"),
+    "serve/record.py": (2, "admin's login and drafts of the key, once the key is sealed"),
+    "serve/recover_request.py": (5, "the request of a command, and its answer"),
+    "serve/restore.py": (2, "the draft of a recovery, and its note of progress"),
 }
 """By module: how many such calls it has, and what they delete."""
 

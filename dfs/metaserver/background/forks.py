@@ -10,7 +10,7 @@ from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.walks import first_unfinished
-from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage, parting
+from dfs.protocol.lineage import Lineage, parting
 from dfs.protocol.messages import Fork, ProblemKind
 
 
@@ -20,7 +20,7 @@ async def begin_run(leader: Leader) -> None:
     Only one process ever makes changes in a run, and a process does not forget what it has applied.  So no run holds
     two histories, even if members that were put back elect this leader."""
     services = leader.services
-    if services.descent.owns_last_run or not leader.feature_level.has(LINEAGE_LEVEL):
+    if services.descent.owns_last_run:
         return
 
     first_id = await services.database.look(_first_id)

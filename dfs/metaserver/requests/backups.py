@@ -56,6 +56,8 @@ class BackupRequests:
         found = await self._database.look(
             lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number, time_ms, reach)
         )
+        superseded = [folder for _, report in leader.machine_reports.values() for folder in report.superseded]
+        found = evolve(found, superseded=tuple(superseded[: m.MAX_SUPERSEDED]))
         if not found.is_due:
             self._due = None
             return found

@@ -10,6 +10,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.rights.judge import Principal
 from dfs.raft.interfaces import RaftStatus
 
@@ -48,6 +49,7 @@ class ForkRequests:
             members=tuple(m.MetaMember(name, address) for name, address in members.items()),
             parted=tuple(services.descent.parted),
             rivals=self._rivals[1] if now < self._rivals[0] else (),
+            level=LEVEL,
         )
 
     async def witness(self, request: m.ReportWitness) -> m.Done:

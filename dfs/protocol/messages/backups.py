@@ -7,6 +7,7 @@ from typing import Annotated
 from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.lineage import Lineage
+from dfs.protocol.messages.safety import SupersededFolders
 from dfs.protocol.values import FileId, PartKey
 
 BACKUP_PART = PartKey(0, 1)
@@ -89,6 +90,7 @@ class Backups:
     :ivar is_current: names, users and settings are known to be as it has them.
     :ivar has_files: some chunks are not those of backups.
     :ivar due_ms: for how long this leader has said that one is due.
+    :ivar superseded: the folders of former members that `dfs serve` has left on the disks.
     """
 
     count: U32
@@ -98,3 +100,4 @@ class Backups:
     is_due: bool
     has_files: bool
     due_ms: U64 = 0
+    superseded: SupersededFolders = ()

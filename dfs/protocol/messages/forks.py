@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import Lineage, Order, compare, contains
@@ -30,6 +30,12 @@ class Fork:
     where: Annotated[str, Text(MAX_WHERE)]
     has_member: bool = False
     is_given_up: bool = False
+
+    @property
+    def host(self) -> str:
+        """That of its witness, if that is a folder; else ""."""
+        host, is_folder, _ = self.where.partition(":/")
+        return host.strip("[]") if is_folder else ""
 
     @property
     def weight(self) -> tuple[bool, int, bool]:
@@ -87,7 +93,8 @@ class LineageReport:
     :ivar led_ms: for how long it has led; None unless it serves as the leader.
     :ivar overruled: the epochs of the sides that the owner has chosen against.
     :ivar parted: the members with which it has parted.
-    :ivar rivals: addresses at which members of another side may answer.
+    :ivar rivals: addresses at which members of another branch may answer.
+    :ivar level: its feature level; 0 before level 8.
     """
 
     node: NodeName
@@ -99,6 +106,11 @@ class LineageReport:
     members: Annotated[tuple[MetaMember, ...], AtMost(MAX_META_MEMBERS)] = ()
     parted: Annotated[tuple[NodeName, ...], AtMost(MAX_META_MEMBERS)] = ()
     rivals: Addresses = ()
+    level: Annotated[U8, Since(8)] = 0
+
+    @property
+    def is_leader(self) -> bool:
+        return self.led_ms is not None
 
     @property
     def open_forks(self) -> tuple[Fork, ...]:

@@ -14,6 +14,7 @@ from dfs.protocol.values import Address, NodeName
 
 MAX_GROUPS = 1024
 MAX_LABELS = 256  # disks of one machine in one report
+MAX_SUPERSEDED = 32  # folders of former members in one message
 MAX_LABEL = 512  # bytes of each text of a label
 
 
@@ -110,6 +111,22 @@ class UnusedFolder:
     is_exposed: Annotated[bool, Since(7)] = False
 
 
+@record
+class SupersededFolder:
+    """The folder of a former metadata member.  The cluster has all its changes, and only the owner may delete it.
+
+    :ivar length: the bytes that it takes.
+    """
+
+    host: Address
+    path: Annotated[str, Text(MAX_LABEL)]
+    length: U64
+
+
+SUPERSEDED_LEVEL = 8
+SupersededFolders = Annotated[tuple[SupersededFolder, ...], AtMost(MAX_SUPERSEDED), Since(SUPERSEDED_LEVEL)]
+
+
 def nothing_mounted(path: str) -> str:
     """The sentence of an UnusedFolder that is absent or an empty mount point.  Other sentences may name a cure."""
     return f"nothing is mounted at {path}"
@@ -128,6 +145,7 @@ class ReportDisks:
     unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
     shortage: Annotated[Sentence, Since(7)] = ""
     stray: Annotated[Address, Since(7)] = ""
+    superseded: SupersededFolders = ()
 
 
 @record

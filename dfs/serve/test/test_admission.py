@@ -20,6 +20,10 @@ MOUNTINFO = r"""20 1 0:901 / / rw - ext4 /dev/root rw
 """
 
 
+def refusal(path, *arguments, **options):
+    return objection(path, *arguments, **options).message(path)
+
+
 def own(path):
     return FileSystem(path, path)
 
@@ -28,9 +32,9 @@ class AdmissionTests(SynchronousTestCase):
     def test_new_disks(self):
         """A plain folder, a mounted disk and a folder in one are taken, also in the place of a disk that died."""
         dead = Surroundings({"/srv/a": own("/srv/a")}, [KnownDisk("/srv/b", "/srv/b")], ["/srv/b"], ["/srv/a"])
-        self.assertEqual(objection("/var/data", False, ROOT, Surroundings({})), "")
-        self.assertEqual(objection("/srv/b", True, own("/srv/b"), dead), "")
-        self.assertEqual(objection("/srv/c/dfs", False, own("/srv/c"), dead), "")
+        self.assertIsNone(objection("/var/data", False, ROOT, Surroundings({})))
+        self.assertIsNone(objection("/srv/b", True, own("/srv/b"), dead))
+        self.assertIsNone(objection("/srv/c/dfs", False, own("/srv/c"), dead))
 
     def test_empty_mount_points(self):
         """Each sign that a disk belongs there keeps a folder from being used, unless the user insists."""
@@ -42,15 +46,15 @@ class AdmissionTests(SynchronousTestCase):
             ("/srv/a", Surroundings({}, [KnownDisk("/srv/a", "/srv/a")])),
             ("/elsewhere/x", Surroundings({}, [KnownDisk("/srv/a", "/srv/a")])),
         ):
-            self.assertIn("should be mounted", objection(path, True, ROOT, around), (path, around))
-            self.assertEqual(objection(path, True, ROOT, around, any_folder=True), "")
+            self.assertIn("should be mounted", refusal(path, True, ROOT, around), (path, around))
+            self.assertIsNone(objection(path, True, ROOT, around, any_folder=True))
 
     def test_folder_inside_a_replaced_disk(self):
         """The owner is asked for a disk only while none is mounted."""
         around = Surroundings({}, [KnownDisk("/srv/a/dfs", "/srv/a")])
-        self.assertIn("mount its disk", objection("/srv/a/dfs", False, ROOT, around))
-        self.assertIn("mkdir", objection("/srv/a/dfs", False, own("/srv/a"), around))
-        self.assertEqual(objection("/srv/a/dfs", True, own("/srv/a"), around), "")
+        self.assertIn("mount its disk", refusal("/srv/a/dfs", False, ROOT, around))
+        self.assertIn("mkdir", refusal("/srv/a/dfs", False, own("/srv/a"), around))
+        self.assertIsNone(objection("/srv/a/dfs", True, own("/srv/a"), around))
 
     def test_volumes_of_a_container(self):
         """The host's empty mount point is refused.  A new disk, subvolume or volume is taken."""
@@ -70,16 +74,16 @@ class AdmissionTests(SynchronousTestCase):
             noted = Surroundings({}, [KnownDisk("/data", "/data", root=former)])
             for around in (noted, Surroundings({}, roots={"/data": former})):
                 self.assertEqual(bool(objection("/data", True, found, around)), is_refused, (former, root))
-                self.assertEqual(objection("/data", True, found, around, any_folder=True), "")
+                self.assertIsNone(objection("/data", True, found, around, any_folder=True))
 
     def test_missing_folder(self):
         """The folder of a known disk is never made again."""
         around = Surroundings({}, [KnownDisk("/var/a", "/")])
-        self.assertIn("is missing", objection("/var/a", False, ROOT, around, any_folder=True))
+        self.assertIn("is missing", refusal("/var/a", False, ROOT, around, any_folder=True))
 
     def test_one_file_system(self):
         """Two folders of one file system are one disk."""
-        self.assertIn("same disk as /var/a", objection("/var/b", True, ROOT, Surroundings({"/var/a": ROOT})))
+        self.assertIn("same disk as /var/a", refusal("/var/b", True, ROOT, Surroundings({"/var/a": ROOT})))
 
     def test_replacing(self):
         """A new disk replaces the one of its path, or one that is no longer named, but none that is still expected."""

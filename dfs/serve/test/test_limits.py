@@ -1,9 +1,12 @@
-"""The steward keeps the limits for a machine possible."""
+"""The reconciler keeps the limits for a machine possible."""
+
+from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import NodeChange
-from dfs.serve.steward import Steward
+from dfs.serve.actions import Actor
+from dfs.serve.plan import Observation, make_plan
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 
@@ -16,12 +19,14 @@ class RetirementTests(SynchronousTestCase):
         do = cluster.run
         do(cluster.wait_ready())
         client = do(cluster.client().enter())
-        steward = Steward(None, None, cluster.clients[0].host.runtime, 30.0, self.fail)
+        actor = Actor(SimpleNamespace(config=SimpleNamespace(epoch=0)), None, None, self.fail)
 
         async def limits():
             await cluster.sleep(10.0)
-            nodes = {node.name: node for node in await client.operator.nodes()}
-            await steward._choose_scheme(client, nodes, await client.backups.state(), may_change=True)
+            nodes, members = tuple(await client.operator.nodes()), await client.membership.members()
+            coding, backups = await client.folders.coding(), await client.backups.state()
+            seen = Observation("", 0, 30.0, (), {}, (), nodes, members, (), {}, coding, backups)
+            await actor.carry_out(make_plan(seen).actions, seen, None, client)
             policies = (await client.folders.coding()).policies
             return [(each.policy.per_machine, each.policy.automatic) for each in policies]
 

@@ -22,17 +22,25 @@ from dfs.cli.serve import install
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
+from dfs.erasing.rule import Verdict
 from dfs.protocol.lineage import Lineage, Run
+from dfs.protocol.messages import LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
-from dfs.serve import labels, record, witnesses
-from dfs.serve.contents import NO_KEY, SET_ASIDE, look
+from dfs.serve import labels, record, set_aside
+from dfs.serve.contents import SET_ASIDE, look
 from dfs.serve.disk import Disk
+from dfs.serve.folder_trouble import Cause
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
 from dfs.serve.system import RealSystem
 
 FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
 "member_port": 7002, "is_retired": false, "notes": {"epoch": 0, "revision": 9, "is_founding": false,
 "disks": {"nas-2": {"path": "/a", "mount": "/", "is_replaced": false}}, "members": {"nas-2.m3": "10.0.0.1:7002"}}}"""
+SECOND_FORMAT = b"""{"version": 2, "cluster": "00ff", "name": "nas-2", "port": 7102,
+"notes": {"disks": {}, "members": {}, "epoch": 5, "revision": 9, "is_founding": false, "named_in": 0},
+"member_number": 3, "member_port": 7002, "is_retired": false, "member_epoch": 5, "recovery": null,
+"checksum": 2289393170}"""
+SERVED = LineageReport("nas-1.m1", 1, Lineage((Run(1, 2, 3),), 5, 4), led_ms=0)
 
 
 class Lanes:
@@ -67,7 +75,7 @@ class MachineTests(SynchronousTestCase):
         return outcome[0].raiseException() if hasattr(outcome[0], "raiseException") else outcome[0]
 
     def start(self, *paths, address="127.0.0.1", any_folder=True, metadata=""):
-        """As the command and the steward do it."""
+        """As the command and the reconciler do it."""
         options = ServeOptions(paths, address, "nas", any_folder, metadata=metadata)
         self.machine = machine = Machine(options, self.runtime, self.told.append)
         if not self.wait(machine.find_disks()):
@@ -78,7 +86,7 @@ class MachineTests(SynchronousTestCase):
 
     def run_for(self, seconds):
         for _ in range(int(seconds) + 2):
-            self.machine.tend()
+            self.machine.poll()
             while new := self.machine.new_disks():
                 self.machine.adopt(new[0], ())
             self.clock.advance(1)
@@ -123,7 +131,7 @@ class MachineTests(SynchronousTestCase):
             )
             self.wait(machine.find_disks())
             gone = {name: evolve(known, mount=mount) for name, known in machine.absent().items()}
-            machine.note(disks={**machine.notes.disks, **gone})
+            machine.update_config(disks={**machine.config.disks, **gone})
             self.run_for(2)
             self.assertEqual(self.b in self.names(), is_made)
             self.stop()
@@ -228,7 +236,7 @@ class MachineTests(SynchronousTestCase):
         self.stop()
         Path(self.a, KEY_FILE).write_text("ab" * 32)
         Path(self.a, f"{KEY_FILE}.copy").unlink()
-        self.assertIn(NO_KEY, self.assertRaises(CommandFailed, self.start, self.a).message)
+        self.assertIn(Cause.NO_KEY.value, self.assertRaises(CommandFailed, self.start, self.a).message)
         self.assertEqual(self.start(self.a, self.b).key, key)
         self.assertEqual(self.files(self.a)[KEY_FILE], self.files(self.b)[KEY_FILE])
 
@@ -252,10 +260,10 @@ class MachineTests(SynchronousTestCase):
         self.stop()
         moved = record.decode(Path(self.b, "disk.json").read_bytes())
         theirs = {name: record.KnownDisk(f"/{name}", "/") for name in ("far-1", "far-2")}
-        moved = evolve(moved, name="far-1", notes=evolve(moved.notes, disks=theirs, revision=99))
+        moved = evolve(moved, name="far-1", config=evolve(moved.config, disks=theirs, revision=99))
         Path(self.b, "disk.json").write_bytes(record.encode(moved))
         machine = self.start(self.b, self.a)
-        self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
+        self.assertEqual((self.names(), "far-2" in machine.config.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in labels.report(machine).present}, {"nas"})
 
     def test_disk_in_a_drive_of_minio(self):
@@ -268,18 +276,18 @@ class MachineTests(SynchronousTestCase):
         self.assertIn(f" {drive}/.dfs`", exposed.sentence)
 
     def test_member_of_another_side(self):
-        """It does not run, and its disk keeps the notes of its side.  Then it is set aside, beside an earlier one."""
+        """It does not run, and its disk keeps its branch's config.  Then it is set aside, beside an earlier one."""
         machine = self.start(self.a, self.b)
         for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older")):
             folder.mkdir(parents=True)
         machine.follow(1, {"nas-3.m2": "127.0.0.1:7003"})
         self.run_for(2)
-        self.assertEqual([disk.saved.notes.epoch for disk in machine.disks], [0, 1])
+        self.assertEqual([disk.saved.config.epoch for disk in machine.disks], [0, 1])
         self.assertFalse(machine.has_current_member(machine.disks[0].saved))
         machine.drop_member(machine.disks[0])
         self.run_for(1)
         kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
-        self.assertEqual((kept, machine.disks[0].saved.notes.epoch), ([["older"], ["old"]], 1))
+        self.assertEqual((kept, machine.disks[0].saved.config.epoch), ([["older"], ["old"]], 1))
 
     def test_folder_without_a_lineage(self):
         """What 0.4.0 has set aside is reported, and never deleted."""
@@ -287,27 +295,43 @@ class MachineTests(SynchronousTestCase):
         Path(self.a, SET_ASIDE, "tables").mkdir(parents=True)
         Path(self.a, SET_ASIDE, "tables/STORE").touch()
         self.run_for(2)
-        machine.disks[0].discard(SET_ASIDE)
+        set_aside.discard_removed_members(machine, SERVED)
         self.run_for(2)
-        self.assertEqual(witnesses.kept(machine, None), [f"{self.a}/{SET_ASIDE}"])
+        (kept,) = set_aside.kept_folders(machine, SERVED)
+        self.assertEqual((kept.path, kept.standing), (f"{self.a}/{SET_ASIDE}", set_aside.Standing.DOUBTFUL))
 
     def test_memory(self):
         """A start finds what was served from these disks, and nothing of a copy at another path."""
         machine, served = self.start(self.a), Lineage((Run(1, 2, 3),), 0, 4)
         self.wait(machine.remember(0, served))
-        self.wait(machine.memory.remember(machine.cluster, 7, Lineage((Run(5, 6, 7),), 0, 8), [self.c]))
+        self.wait(machine.last_served.remember(machine.cluster, 7, Lineage((Run(5, 6, 7),), 0, 8), [self.c]))
         self.stop()
         machine = self.start(self.a)
-        self.assertEqual((machine.memory.epoch, machine.memory.position), (0, served))
+        self.assertEqual((machine.last_served.epoch, machine.last_served.position), (0, served))
+
+    def retire(self, disk):
+        return self.machine.retire(disk, set_aside.key_proof(disk, SERVED))
 
     def test_retired(self):
-        """The disk's member may be all that is left of another side, so it is kept, without its ballast."""
+        """The disk's member may be all that is left of another branch.  It is kept without its ballast, and the disk
+        keeps its key until the owner has deleted that folder."""
         machine = self.start(self.a, self.b)
-        Path(self.a, "metadata/raft").mkdir(parents=True)
+        disk = machine.disks[0]
+        Path(self.a, "metadata/tables").mkdir(parents=True)
+        Path(self.a, "metadata/tables/STORE").touch()
         Path(self.a, "metadata/ballast").touch()
-        machine.retire(machine.disks[0])
+        self.assertIsNone(set_aside.key_proof(disk, SERVED))
+        machine.drop_member(disk)
         self.run_for(1)
-        self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["raft"])
+        self.assertIs(self.retire(disk), Verdict.KEY_KEPT_UNREADABLE)
+        self.run_for(1)
+        self.assertEqual((os.listdir(Path(self.a, SET_ASIDE)), Path(self.a, KEY_FILE).exists()), (["tables"], True))
+
+        shutil.rmtree(Path(self.a, SET_ASIDE))
+        self.run_for(1)
+        self.assertIs(self.retire(disk), Verdict.KEY_OF_REMOVED_DISK)
+        self.run_for(1)
+        self.assertEqual(sorted(os.listdir(self.a)), sorted(record.RECORD_FILES))
 
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
@@ -327,13 +351,13 @@ class MachineTests(SynchronousTestCase):
 
         machine = self.start(self.a, self.b)
         self.assertTrue(is_open())
-        machine.retire(machine.disks[1])
+        self.retire(machine.disks[1])
         self.run_for(2)
         self.assertEqual((is_open(), list(self.names()), labels.report(machine).unused), (False, [self.a], ()))
         self.assertIn("unplug it", self.told[-1])
 
     def test_member_of_a_disk_that_is_not_seen(self):
-        """A member keeps its folder when the notes change while its disk is moved away or cannot be looked at."""
+        """A member keeps its folder when the config changes while its disk is moved away or cannot be looked at."""
         machine = self.start(self.a, self.b)
         log = Path(self.a, METADATA, "log")
         log.parent.mkdir()
@@ -341,7 +365,7 @@ class MachineTests(SynchronousTestCase):
         for path in (self.a, f"{self.a}/{KEY_FILE}"):
             os.rename(path, self.c)
             self.run_for(1)
-            machine.note(epoch=machine.notes.epoch + 1)
+            machine.update_config(epoch=machine.config.epoch + 1)
             self.run_for(1)
             if not os.path.exists(path):
                 os.rename(self.c, path)
@@ -362,7 +386,7 @@ class MachineTests(SynchronousTestCase):
         Path(self.a, METADATA).mkdir()
         Path(self.a, METADATA, "log").touch()
         crash = self.patch(Disk, "_set_member_aside", lambda *_: None)
-        machine.note(epoch=1)
+        machine.update_config(epoch=1)
         machine.drop_member(machine.disks[0])
         self.run_for(1)
         self.stop()
@@ -394,10 +418,13 @@ class MachineTests(SynchronousTestCase):
         self.assertIn("is damaged", self.assertRaises(CommandFailed, self.start, self.a).message)
 
     def test_format(self):
-        """The first format stays readable, and a later one asks for an upgrade."""
+        """The earlier formats stay readable, and a later one asks for an upgrade."""
+        second = record.decode(SECOND_FORMAT)
+        self.assertEqual((second.member, second.config.epoch, second.config.last_number), ("nas-2.m3", 5, 0))
+        self.assertRaises(ValueError, record.decode, SECOND_FORMAT.replace(b"7102", b"7103"))
         found = record.decode(FIRST_FORMAT)
         self.assertEqual((found.member, record.decode(record.encode(found))), ("nas-2.m3", found))
-        error = self.assertRaises(ValueError, record.decode, FIRST_FORMAT.replace(b'"version": 1', b'"version": 3'))
+        error = self.assertRaises(ValueError, record.decode, FIRST_FORMAT.replace(b'"version": 1', b'"version": 4'))
         self.assertIn("upgrade", str(error))
 
 

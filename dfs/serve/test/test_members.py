@@ -7,29 +7,29 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.marks import Fullness
 from dfs.runtime.local_cluster import disk_of
-from dfs.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
-from dfs.serve.metadata_disk import host_of_member
+from dfs.serve.member_addresses import host_of_member
+from dfs.serve.members import MACHINE_WAIT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
 
-PATIENCE = 30.0
+DEAD_AFTER = 30.0
 
 
 def disks(**counts):
-    return {f"{machine}-{n}": Place(machine) for machine, count in counts.items() for n in range(1, count + 1)}
+    return {f"{machine}-{n}": DiskView(machine) for machine, count in counts.items() for n in range(1, count + 1)}
 
 
 def seats(*names, **silent):
-    return [Seat(f"{name}.m1", silent_for=silent.get(name.replace("-", ""))) for name in names]
+    return [MemberView(f"{name}.m1", silent_for=silent.get(name.replace("-", ""))) for name in names]
 
 
 def settle(places, members):
     """Carry out all steps as a cluster would; the disks of the members then, and the fewest voters on the way."""
     members, fewest = list(members), sum(seat.is_voter for seat in members)
     for number in range(2, 40):
-        match next_step(places, members, PATIENCE):
+        match next_step(places, members, DEAD_AFTER):
             case None:
                 return sorted(disk_of(seat.name) for seat in members), fewest
             case Add(disk):
-                members.append(Seat(f"{disk}.m{number}", is_voter=False))
+                members.append(MemberView(f"{disk}.m{number}", is_voter=False))
             case Promote(name):
                 members = [evolve(seat, is_voter=True) if seat.name == name else seat for seat in members]
             case Remove(name):
@@ -39,7 +39,7 @@ def settle(places, members):
 
 
 def ssds(*machines, **more):
-    return {f"{machine}-ssd1": Place(machine, is_for_metadata=True, **more) for machine in machines}
+    return {f"{machine}-ssd1": DiskView(machine, is_for_metadata=True, **more) for machine in machines}
 
 
 class MetadataDiskTests(SynchronousTestCase):
@@ -84,59 +84,59 @@ class PlanTests(SynchronousTestCase):
 
     def test_dead_disk(self):
         """Its member is replaced after the usual time, and is kept while there is no other disk for it."""
-        dead = {"a-2": Place("a", is_alive=False)}
-        self.assertIsNone(next_step(disks(a=4) | dead, seats("a-1", "a-2", "a-3", a2=5.0), PATIENCE))
+        dead = {"a-2": DiskView("a", is_alive=False)}
+        self.assertIsNone(next_step(disks(a=4) | dead, seats("a-1", "a-2", "a-3", a2=5.0), DEAD_AFTER))
         lost = seats("a-1", "a-2", "a-3", a2=31.0)
         self.assertEqual(settle(disks(a=4) | dead, lost)[0], ["a-1", "a-3", "a-4"])
-        self.assertIsNone(next_step(disks(a=3) | dead, lost, PATIENCE))
+        self.assertIsNone(next_step(disks(a=3) | dead, lost, DEAD_AFTER))
 
     def test_three_become_two(self):
         """On one machine a member that stays away is removed, so that the next loss leaves one of two."""
-        dead, lost = Place("a", is_alive=False), {"a2": MACHINE_WAIT + 1}
+        dead, lost = DiskView("a", is_alive=False), {"a2": MACHINE_WAIT + 1}
         self.assertEqual(settle(disks(a=3) | {"a-2": dead}, seats("a-1", "a-2", "a-3", **lost))[0], ["a-1", "a-3"])
-        self.assertIsNone(next_step(disks(a=2, b=1) | {"a-2": dead}, seats("a-1", "a-2", "b-1", **lost), PATIENCE))
+        self.assertIsNone(next_step(disks(a=2, b=1) | {"a-2": dead}, seats("a-1", "a-2", "b-1", **lost), DEAD_AFTER))
 
     def test_reboot(self):
         """The member of a machine that is away does not move onto another member's machine for an hour."""
-        places = disks(a=2, b=2) | {"c-1": Place("c", is_alive=False)}
-        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=600.0), PATIENCE))
-        self.assertEqual(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), PATIENCE), Add("a-2"))
-        places["c-1"] = Place("c", is_alive=False, is_excused=True)
-        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), PATIENCE))
+        places = disks(a=2, b=2) | {"c-1": DiskView("c", is_alive=False)}
+        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=600.0), DEAD_AFTER))
+        self.assertEqual(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), DEAD_AFTER), Add("a-2"))
+        places["c-1"] = DiskView("c", is_alive=False, is_excused=True)
+        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), DEAD_AFTER))
 
     def test_broken_member(self):
         """A member that stays silent on a sound disk is made anew there if there is no other place."""
-        self.assertEqual(next_step(disks(a=3), seats("a-1", "a-2", "a-3", a2=31.0), PATIENCE), Remove("a-2.m1"))
+        self.assertEqual(next_step(disks(a=3), seats("a-1", "a-2", "a-3", a2=31.0), DEAD_AFTER), Remove("a-2.m1"))
         self.assertEqual(settle(disks(a=3), seats("a-1", "a-2", "a-3", a2=31.0))[0], ["a-1", "a-2", "a-3"])
 
     def test_leaving(self):
         """A disk that is retired gives its member away, unless that is the last one."""
-        leaving = {"a-1": Place("a", is_leaving=True)}
+        leaving = {"a-1": DiskView("a", is_leaving=True)}
         self.assertEqual(settle(disks(a=4) | leaving, seats("a-1", "a-2", "a-3")), (["a-2", "a-3", "a-4"], 3))
         self.assertEqual(settle(disks(a=2) | leaving, seats("a-1", "a-2"))[0], ["a-2"])
-        self.assertIsNone(next_step(leaving, seats("a-1"), PATIENCE))
+        self.assertIsNone(next_step(leaving, seats("a-1"), DEAD_AFTER))
 
     def test_learner(self):
         """It votes only once it has caught up; one that cannot be reached is not made again and again."""
-        behind = Seat("a-2.m1", is_voter=False, is_caught_up=False)
-        self.assertEqual(next_step(disks(a=2), [*seats("a-1"), behind], PATIENCE), Wait())
-        self.assertIsNone(next_step(disks(a=2), [*seats("a-1"), evolve(behind, silent_for=99.0)], PATIENCE))
+        behind = MemberView("a-2.m1", is_voter=False, is_caught_up=False)
+        self.assertEqual(next_step(disks(a=2), [*seats("a-1"), behind], DEAD_AFTER), Wait())
+        self.assertIsNone(next_step(disks(a=2), [*seats("a-1"), evolve(behind, silent_for=99.0)], DEAD_AFTER))
 
     def test_full_disks(self):
         """A disk that dfs has filled still takes a member.  A member leaves a disk that another program has filled, but
         only for one that has room."""
-        full, overfull = Place("a", fullness=Fullness.NO_HEALING), Place("a", fullness=Fullness.OVERFULL)
+        full, overfull = DiskView("a", fullness=Fullness.NO_HEALING), DiskView("a", fullness=Fullness.OVERFULL)
         three = seats("a-1", "a-2", "a-3")
         self.assertEqual(settle(disks(a=2) | {"a-3": full}, three[:2])[0], ["a-1", "a-2", "a-3"])
         self.assertEqual(settle(disks(a=4) | {"a-3": full}, three[:2])[0], ["a-1", "a-2", "a-4"])
         self.assertEqual(settle(disks(a=4) | {"a-1": overfull}, three), (["a-2", "a-3", "a-4"], 3))
-        self.assertIsNone(next_step(disks(a=4) | {"a-1": overfull, "a-4": full}, three, PATIENCE))
+        self.assertIsNone(next_step(disks(a=4) | {"a-1": overfull, "a-4": full}, three, DEAD_AFTER))
 
     def test_hands_off(self):
         """Nothing moves to a full disk, or while somebody's own member is among them."""
-        overfull = Place("a", fullness=Fullness.OVERFULL)
-        self.assertIsNone(next_step(disks(a=1) | {"a-2": overfull}, seats("a-1"), PATIENCE))
-        self.assertIsNone(next_step(disks(a=3), [*seats("a-1"), Seat("meta-9")], PATIENCE))
+        overfull = DiskView("a", fullness=Fullness.OVERFULL)
+        self.assertIsNone(next_step(disks(a=1) | {"a-2": overfull}, seats("a-1"), DEAD_AFTER))
+        self.assertIsNone(next_step(disks(a=3), [*seats("a-1"), MemberView("meta-9")], DEAD_AFTER))
 
     @settings(max_examples=150, deadline=None, derandomize=True, database=None)
     @given(st.lists(st.integers(1, 3), min_size=1, max_size=4), st.data())
@@ -152,7 +152,7 @@ class PlanTests(SynchronousTestCase):
 class PreparedTests(SynchronousTestCase):
     def test_prepared_disk_first(self):
         """A member that was made is not given up for one on an equally good disk, but it is for a better one."""
-        self.assertEqual(next_step(disks(a=3), seats("a-3"), PATIENCE), Add("a-1"))
-        self.assertEqual(next_step(disks(a=3), seats("a-3"), PATIENCE, {"a-2", "a-3"}), Add("a-2"))
-        self.assertEqual(next_step(disks(a=3, b=1), seats("a-3"), PATIENCE, {"a-2"}), Add("b-1"))
-        self.assertEqual(next_step(disks(a=3) | ssds("a"), seats("a-3"), PATIENCE, {"a-2"}), Add("a-ssd1"))
+        self.assertEqual(next_step(disks(a=3), seats("a-3"), DEAD_AFTER), Add("a-1"))
+        self.assertEqual(next_step(disks(a=3), seats("a-3"), DEAD_AFTER, {"a-2", "a-3"}), Add("a-2"))
+        self.assertEqual(next_step(disks(a=3, b=1), seats("a-3"), DEAD_AFTER, {"a-2"}), Add("b-1"))
+        self.assertEqual(next_step(disks(a=3) | ssds("a"), seats("a-3"), DEAD_AFTER, {"a-2"}), Add("a-ssd1"))

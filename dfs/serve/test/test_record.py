@@ -12,11 +12,11 @@ from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import key_file_text, read_key_file
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.security.sealing import seal
-from dfs.serve.record import DiskRecord, Notes, write_files
+from dfs.serve.record import DiskRecord, MachineConfig, write_files
 from dfs.simulation.cluster.cluster import KEY_FILE, SimulatedCluster
 from dfs.simulation.world.host import World
 
-RECORD = DiskRecord("00", "a-1", 1, Notes())
+RECORD = DiskRecord("00", "a-1", 1, MachineConfig())
 
 
 class ErasingTests(SynchronousTestCase):

@@ -7,6 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
+from dfs.serve.outage import Outage
 from dfs.serve.service import CALM, STUCK_AFTER, Service
 
 
@@ -14,14 +15,14 @@ class EndTests(SynchronousTestCase):
     def setUp(self):
         self.clock, self.signals = Clock(), []
         self.work = Deferred(lambda work: work.errback(CommandFailed("a request was cut off")))
-        machine = SimpleNamespace(tend=list, release=lambda: succeed(None), notes=SimpleNamespace(disks={"m-1": None}))
-        servers = SimpleNamespace(tend=list, stop=lambda: succeed(None))
+        machine = SimpleNamespace(poll=list, release=lambda: succeed(None), config=SimpleNamespace(disks={"m-1": None}))
+        servers = SimpleNamespace(poll=list, held_back=(), stop=lambda: succeed(None))
         service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, self.fail)
-        service._keep_stewarding, service._steward.finish = self.steward, lambda: succeed(None)
-        service._steward.sides.tend = list
+        service._keep_reconciling, service._reconciler.finish = self.reconciler, lambda: succeed(None)
+        service._reconciler.branches.poll = list
         self.running = Deferred.fromCoroutine(service.run(self.signals, False, False, None))
 
-    async def steward(self, *_):
+    async def reconciler(self, *_):
         await self.work
 
     def test_failure_caused_by_the_stop(self):
@@ -38,7 +39,7 @@ class EndTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(self.running), 0)
 
     def test_failure_without_a_signal(self):
-        """It ends the command with its sentence."""
+        """It ends the command with its message."""
         self.work.errback(CommandFailed("the gateway cannot start"))
         self.clock.advance(CALM)
         self.assertEqual(self.failureResultOf(self.running, CommandFailed).value.message, "the gateway cannot start")
@@ -49,8 +50,8 @@ class TroubleTests(SynchronousTestCase):
         """The election after a pause of the machine is no reason to advise a recovery, but lasting trouble is."""
         clock, told = Clock(), []
         service = Service(SimpleNamespace(), SimpleNamespace(), SimpleNamespace(reactor=clock), 60.0, told.append)
-        service._note_trouble("")
+        service._note_outage(None)
         for expected in ([], ["no leader"]):
             clock.advance(STUCK_AFTER + 1)
-            service._note_trouble("no leader")
+            service._note_outage(Outage("no leader"))
             self.assertEqual(told, expected)

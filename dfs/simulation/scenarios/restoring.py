@@ -57,8 +57,8 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
     host, running = node.host, [each for each in cluster.chunks.values() if each.up]
     known = restore.Cluster(read_key_file(host.disk, KEY_FILE), tuple(f"{each.host.ip}:{PORT}" for each in running))
 
-    def place() -> restore.Place:
-        return restore.Place(host.disk, host.runtime.threads.lane("disk"), DATA, "memory")
+    def place() -> restore.Destination:
+        return restore.Destination(host.disk, host.runtime.threads.lane("disk"), DATA, "memory")
 
     for cut in cuts:
         host.restart()

@@ -107,7 +107,7 @@ class _DriveLane:
 
     @property
     def depth(self) -> int:
-        return self._lane.depth
+        return int(self._lane.depth)
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         files = self._find_files()

@@ -16,9 +16,9 @@ from dfs.runtime.interfaces import Runtime
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine, ServeOptions
 from dfs.serve.peers import Peers
+from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
-from dfs.serve.steward import Steward, View
 from dfs.simulation.serve.drives import Drive, DriveThreads, SimulatedSystem
 from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
 from dfs.simulation.world.host import World
@@ -188,6 +188,6 @@ class ServedMachine:
     async def save_login(self) -> None:
         """Nobody is logged in here."""
 
-    async def announce(self, steward: Steward, view: View) -> bool:
+    async def announce(self, reconciler: Reconciler, view: View) -> bool:
         self.is_announced = True
         return True

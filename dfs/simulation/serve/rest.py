@@ -233,4 +233,4 @@ class Rest:
 
 
 def _unused_twins(machine: ServedMachine) -> list[str]:
-    return [twin.path for twin in machine.state.unused_twins()] if machine.state else []
+    return [twin.path for twin in machine.state.unused_clones()] if machine.state else []

@@ -13,8 +13,8 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.storage.log_format import SECTOR
 from dfs.runtime.local_cluster import METADATA
+from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.serve.contents import SET_ASIDE
-from dfs.serve.sides import RIVALS_FRESH
 from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, write_file
 from dfs.simulation.serve.changes import RENAMED
 from dfs.simulation.serve.drives import ROOT
@@ -201,10 +201,10 @@ class PutBackTests(ForkCase):
         name = self.renamed(other)
         lost.cut_power()
         self.put_back(image, founder, ONE)
-        self.assertEqual((len(other.state.notes.members), self.kept(other)), (3, []))
+        self.assertEqual((len(other.state.config.members), self.kept(other)), (3, []))
         self.assertIn("disks were put back to an older state", other.told[-1])
         self.recover(other)
-        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual((self.names()[0], self.forks()), (name, []))
 
     def test_third_machine_returns_with_more(self):
@@ -263,8 +263,8 @@ class PutBackTests(ForkCase):
             for each in starting:
                 each.start()
             self.wait(DEAD_AFTER)
-        self.wait(RIVALS_FRESH)
-        self.assertEqual(len({frozenset(each.state.notes.members) for each in self.owner.machines}), 1)
+        self.wait(SEARCH_INTERVAL)
+        self.assertEqual(len({frozenset(each.state.config.members) for each in self.owner.machines}), 1)
         self.assertEqual(self.names()[0], name)
 
     def test_removed_member_holds_nobody_back(self):
@@ -333,8 +333,8 @@ class PutBackTests(ForkCase):
         self.wait()
         other.start()
         third.start()
-        self.wait(RIVALS_FRESH + 2 * DEAD_AFTER)
-        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.wait(SEARCH_INTERVAL + 2 * DEAD_AFTER)
+        self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual(self.names()[0], name)
 
     def test_founder_was_replaced(self):
@@ -344,10 +344,10 @@ class PutBackTests(ForkCase):
         other, _, _ = (self.machine(1) for _ in range(3))
         name = self.renamed(other)
         self.owner.put_back(image, founder, [ONE], with_memory=True)
-        self.wait(RIVALS_FRESH)
+        self.wait(SEARCH_INTERVAL)
         founder.start()
-        self.wait(RIVALS_FRESH + DEAD_AFTER)
-        self.assertEqual({*founder.state.notes.members}, {*other.state.notes.members})
+        self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual((self.names()[0], self.forks()), (name, []))
 
     def test_change_before_a_power_cut(self):
@@ -441,13 +441,13 @@ class PutBackTests(ForkCase):
         self.recover(other)
         self.boot(other, ONE)
         self.boot(founder, ONE)
-        self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
-        self.assertNotEqual(founder.state.notes.epoch, other.state.notes.epoch)
+        self.wait(SEARCH_INTERVAL + 3 * DEAD_AFTER)
+        self.assertNotEqual(founder.state.config.epoch, other.state.config.epoch)
         kinds = {problem.kind for problem in self.do(self.owner.health(other)).problems}
         self.assertEqual(kinds & {ProblemKind.MACHINE, ProblemKind.SPLIT_BRAIN}, {ProblemKind.SPLIT_BRAIN})
         self.assertTrue(self.do(self.owner.reunite()))
-        self.wait(RIVALS_FRESH + 3 * DEAD_AFTER)
-        self.assertEqual(founder.state.notes.epoch, other.state.notes.epoch)
+        self.wait(SEARCH_INTERVAL + 3 * DEAD_AFTER)
+        self.assertEqual(founder.state.config.epoch, other.state.config.epoch)
         self.assertIn(name, self.names())
         self.assertEqual(self.do(self.owner.problems(ProblemKind.SPLIT_BRAIN)), [])
 
@@ -455,14 +455,14 @@ class PutBackTests(ForkCase):
         """To the laptop the real machine is dead.  It advises no --meta, and the real one never hears of it (S86)."""
         nas, laptop = self.machine(3), ServedMachine(self.owner.world, "laptop")
         self.addCleanup(laptop.cut_power)
-        epoch = nas.state.notes.epoch
+        epoch = nas.state.config.epoch
         laptop.plug(ONE)
         clone(nas.drives[ONE].files, laptop.drives[ONE].files, ROOT)
         laptop.start(recover=True)
-        self.wait(RIVALS_FRESH + 8 * DEAD_AFTER)
+        self.wait(SEARCH_INTERVAL + 8 * DEAD_AFTER)
         kinds = {problem.kind for problem in self.do(self.owner.health(laptop)).problems}
         self.assertEqual(kinds & {ProblemKind.MACHINE, ProblemKind.SPLIT_BRAIN}, {ProblemKind.MACHINE})
-        self.assertEqual((nas.state.notes.epoch, nas.state.rivals), (epoch, {}))
+        self.assertEqual((nas.state.config.epoch, self.forks()), (epoch, []))
 
     def test_removed_member_makes_no_majority(self):
         """By its own log it is one of three.  One of the two real members is lost, so a recovery is needed (S85)."""
@@ -523,7 +523,7 @@ class LentTests(ForkCase):
         nas.start()
         other.start()
         noted = set()
-        self.do(self.owner.until(lambda: noted.add(other.state.notes.members.get("nasa-1.m2")), DEAD_AFTER))
+        self.do(self.owner.until(lambda: noted.add(other.state.config.members.get("nasa-1.m2")), DEAD_AFTER))
         self.assertEqual(noted, {None, f"{nas.host.ip}:7001"})
         self.wait()
 
@@ -538,28 +538,6 @@ class LentTests(ForkCase):
         skipped = (issued + state.get(schema.REBUILD).file_id) // 2
         found = [has_issued(state.head, machine.lineage_record, each) for each in (issued, skipped)]
         self.assertEqual(found, [True, False])
-
-    def test_two_live_sides(self):
-        """A machine that was cut off has recovered, and both sides have gone on.  The older one serves (S86)."""
-        machines = [self.machine(1) for _ in range(3)]
-        self.wait()
-        for each in machines[:2]:
-            each.cut_power()
-        self.recover(machines[2])
-        self.assertTrue(self.do(self.owner.store(machines[2], b"recovered")))
-        machines[2].cut_power()
-        for each in machines[:2]:
-            each.start()
-        self.wait()
-        name = self.renamed(machines[0])
-        machines[2].start()
-        self.wait()
-        self.assertEqual({each.state.notes.epoch for each in machines}, {0})
-        self.assertEqual((self.names()[0], len(self.forks())), (name, 1))
-        self.do(self.owner.choose(other_side=True))
-        self.wait()
-        self.assertEqual({each.state.notes.epoch for each in machines}, {machines[2].state.notes.epoch} - {0})
-        self.assertEqual((self.names()[0], self.forks()), ("files/00", []))
 
 
 class CopyTests(ForkCase):

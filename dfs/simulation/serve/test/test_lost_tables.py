@@ -47,7 +47,7 @@ class LostTablesTests(ServeCase):
                 if machine.drives[path].files.exists(FOLDER):
                     note_damage(machine.drives[path].files, FOLDER, reason)
             for start, node in machine.launcher.running.values():
-                if start.name in machine.state.notes.members and node.up:
+                if start.name in machine.state.config.members and node.up:
                     fail_a_check(node)
 
     def told(self, words):
@@ -69,7 +69,7 @@ class LostTablesTests(ServeCase):
         self.wait(70.0)
         self.assertFalse(any(drive.files.exists(f"{FOLDER}/{ASIDE}") for drive in nas.drives.values()))
         self.assertEqual((self.told("No change is missing"), self.told("--recover /")), (1, 0))
-        self.assertEqual(nas.state.notes.epoch, 0)
+        self.assertEqual(nas.state.config.epoch, 0)
         self.store()
 
     def test_only_member(self):

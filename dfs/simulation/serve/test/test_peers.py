@@ -89,7 +89,7 @@ class PeerTests(SynchronousTestCase):
         self.world.run(30)
         self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED)), [])
         self.assertEqual(self.do(self.owner.names()), ["files/00", "files/01"])
-        self.assertNotIn(0, [pod.state.notes.epoch for pod in self.pods])
+        self.assertNotIn(0, [pod.state.config.epoch for pod in self.pods])
 
     def test_ready_after_lost_volume(self):
         """A rolling update stops the next pod once this one is ready, so its lost member must be replaced by then."""
@@ -175,7 +175,7 @@ class PeerTests(SynchronousTestCase):
         self.start(first, second)
         self.world.run_until(lambda: first.is_announced and second.is_announced)
         second.peers = third.peers
-        slow = self.patch(peers, "PATIENCE", 10.0)  # longer than a start takes
+        slow = self.patch(peers, "CONNECT_TIMEOUT", 10.0)  # longer than a start takes
         third.cut_power()
         second.start()
         self.world.run(15)

@@ -18,7 +18,7 @@ from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.apply import Applier
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import recover, restore, steward, survivors
+from dfs.serve import reconciler, recover, restore, survivors
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.service import CALM
@@ -93,8 +93,18 @@ class ServeCase(SynchronousTestCase):
         self.do(self.owner.recover(machine))
         self.wait()
 
+    def superseded(self, machine):
+        """The paths of the folders that status lists as old metadata which nothing needs."""
+        health = self.do(self.owner.health(machine))
+        folders = health.backups.superseded if health and health.backups else ()
+        return [folder.path for folder in folders if folder.host == machine.host.ip]
+
     def kept(self, machine):
-        return [path for path, drive in machine.drives.items() if drive.files.exists(f"{ROOT}/{SET_ASIDE}")]
+        """The drives with any other folder that is set aside."""
+        harmless = self.superseded(machine)
+        folders = [(path, name) for path, drive in machine.drives.items() for name in drive.files.list_folder(ROOT)]
+        others = (path for path, name in folders if name.startswith(SET_ASIDE) and f"{path}/{name}" not in harmless)
+        return list(dict.fromkeys(others))
 
     def finish(self):
         self.do(self.hunt.finish())
@@ -148,7 +158,7 @@ class RecoveryTests(ServeCase):
         def voters():
             return [member.voter for member in self.ask(lambda client: client.membership.members()).members]
 
-        self.patch(steward, "MOST_UNAPPLIED", 5)
+        self.patch(reconciler, "MAX_UNAPPLIED", 5)
         patch = self.patch(Applier, "apply", slow)
         self.boot(nas, ONE, TWO, THREE)
         self.assertEqual(voters(), [True, True, False])
@@ -366,7 +376,7 @@ class RecoveryTests(ServeCase):
         self.boot(nas, ONE, TWO, THREE, is_reinstalled=True)
         self.owner.ledger.is_whole = True
         self.finish()
-        self.assertEqual((nas.state.notes.epoch, self.kept(nas)), (0, []))
+        self.assertEqual((nas.state.config.epoch, self.kept(nas)), (0, []))
 
     def test_failed_recovery_is_repeated(self):
         """Its base is set aside by then, and the new member is not in place.  The next one finds that base (S70)."""
@@ -400,7 +410,7 @@ class RecoveryTests(ServeCase):
         self.do(self.owner.rebuild())
         self.owner.ledger.is_whole = True
         self.finish()
-        self.assertEqual((nas.state.notes.epoch, self.kept(nas)), (0, []))
+        self.assertEqual((nas.state.config.epoch, self.kept(nas)), (0, []))
 
     def damaged(self, *paths):
         """A stopped machine with a backup and short logs, on which the tables of these disks have failed."""
@@ -501,9 +511,15 @@ class RecoveryTests(ServeCase):
         self.boot(nas, THREE)
         nas.start(recover=True)
 
+        calls = []  # a call that nothing refers to would end when it is collected
+
+        def never(*work):
+            calls.append(Deferred())
+            return calls[-1]
+
         async def hang(*arguments):
-            nas.state.disks[2].lane.run = lambda *work: Deferred()
-            await Deferred()
+            nas.state.disks[2].lane.run = never
+            await never()
 
         self.patch(restore, "prepare", hang)
         self.wait(survivors.TIMEOUT + HANGS_AFTER)

@@ -9,9 +9,8 @@ from dfs.protocol.errors import BadRequest
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA
-from dfs.simulation.cluster.disk_view import paths, peek, remove_file
+from dfs.simulation.cluster.disk_view import peek, remove_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
@@ -76,8 +75,8 @@ class ReturningCase(ServeCase):
     def returned_with_unknown_replicas(self):
         """The same disk is back, but only its replicas tell of the newer file."""
         nas, old = self.replaced_with_a_newer_file()
-        for path in (*paths(old.files, f"{ROOT}/{METADATA}"), f"{ROOT}/{CHUNKS}/position"):
-            remove_file(old.files, path)
+        old.files.remove_tree(f"{ROOT}/{METADATA}")
+        remove_file(old.files, f"{ROOT}/{CHUNKS}/position")
         self.bring_back(nas, old)
         return nas, old
 
@@ -112,6 +111,10 @@ class ReturningDiskTests(ReturningCase):
         self.assertFalse(old.holds(CHUNKS, [b"the bytes of a later file"]))
 
         self.do(self.owner.choose(other_side=False))
+        self.wait()
+        self.assertTrue(self.has_key(old))  # its member's folder has changes that were not added
+        (problem,) = self.problems()
+        old.files.remove_tree(problem.subject.replace(f"{nas.host.ip}:{USB}", ROOT))
         self.assert_newer_file_outlives(nas, old)
 
     def test_unknown_replicas(self):
@@ -136,8 +139,8 @@ class ReturningDiskTests(ReturningCase):
         self.retire("nasa-2", discard_unknown=True)
         self.assertFalse(self.has_key(old))
 
-    def test_name_was_given_away(self):
-        """It is not used while the other disk has its name, and keeps its key (S85)."""
+    def test_name_is_not_given_away(self):
+        """A disk that is added meanwhile gets another one, so the old disk can be inspected and leave (S71)."""
         nas = self.three_disks_with_two_copies()
         old = nas.drives.pop(THREE)
         self.boot(nas, *nas.drives)
@@ -145,8 +148,8 @@ class ReturningDiskTests(ReturningCase):
         nas.plug()
         self.boot(nas, *nas.drives)
         self.bring_back(nas, old)
-        self.assertTrue(self.has_key(old))
-        self.assertIs(self.nodes()["nasa-3"].state, NodeState.ALIVE)
+        self.assertFalse(self.has_key(old))
+        self.assertEqual(sorted(self.nodes()), ["nasa-1", "nasa-2", "nasa-4"])
 
 
 class LeavingDiskTests(ReturningCase):

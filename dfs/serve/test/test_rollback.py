@@ -8,7 +8,7 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
-from dfs.serve.precedence import held_back
+from dfs.serve.rollback import held_back
 
 
 def member(*voters):

@@ -28,7 +28,7 @@ class Served:
     paths: tuple[str, ...]
 
 
-class Memory:
+class LastServed:
     """:ivar latest: of these disks.  It may not be written yet.
     :ivar served_from: the paths that it had at the start.
     """
@@ -51,7 +51,7 @@ class Memory:
     async def recall(self, cluster: str, named: Collection[str], former: Collection[str]) -> None:
         """Take up the latest entry of these disks.  It follows them to the paths at which they are now.
 
-        :param former: the paths that their notes have.
+        :param former: the paths that their config has.
         """
         self._cluster, paths = cluster, {*named, *former}
         entries = await self._runtime.threads.run(self._read)

@@ -1,0 +1,116 @@
+"""Where and when a machine asks for members of another branch.
+
+Machines that follow different branches have to find each other, although neither lists the other's members any more.
+So a machine goes on asking former members for a day, and each question carries the addresses of its own members.  The
+member that is asked passes those on to its machine.  After a restart, the forks that the leader has recorded say on
+which hosts to look.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from dfs.client.admin.status import ask
+from dfs.client.concurrency import gather
+from dfs.client.errors import DFSError
+from dfs.protocol.limits import MAX_META_MEMBERS
+from dfs.protocol.messages import GetLineage, LineageReport
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.interfaces import Runtime
+from dfs.serve.machine import Machine
+from dfs.serve.network import LIKELY_MEMBER_PORTS
+
+SEARCH_INTERVAL = 60.0
+"""Seconds between two searches under our own leader.  For as long, a new lead is followed up in every round."""
+
+LEADERLESS_INTERVAL = 2.0
+REMEMBER_SECONDS = 86400.0
+MAX_ADDRESSES = 4 * MAX_META_MEMBERS
+
+
+class BranchSearch:
+    def __init__(self, machine: Machine, runtime: Runtime) -> None:
+        self._machine = machine
+        self._runtime = runtime
+        self._named_at: dict[str, float] = {}  # by address on another machine, the latest last
+        self._asked_at = self._now()
+        self._hurry_until = 0.0
+
+    def _now(self) -> float:
+        return float(self._runtime.reactor.seconds())
+
+    @property
+    def addresses(self) -> list[str]:
+        """Of the present and former members on other machines, and of those that other branches have named."""
+        return list(self._named_at)
+
+    def add_leads(self, addresses: Iterable[str]) -> None:
+        """Members of another branch may answer at these addresses."""
+        own = self._machine.config.members.values()
+        if self._remember(address for address in addresses if address not in own):
+            self._hurry_until = self._now() + SEARCH_INTERVAL
+
+    def note_leader(self) -> None:
+        """Our branch has a leader.  Without one no address is forgotten, because any may be the way back."""
+        self._remember(self._machine.config.members.values())
+        oldest = self._now() - REMEMBER_SECONDS
+        self._named_at = {address: time for address, time in self._named_at.items() if time > oldest}
+
+    def _remember(self, addresses: Iterable[str]) -> bool:
+        """Returns whether any was on another machine.  The disks of this one show their branches themselves."""
+        elsewhere = [address for address in addresses if parse_address(address).host != self._machine.host]
+        for address in elsewhere:
+            self._named_at.pop(address, None)
+            self._named_at[address] = self._now()
+        self._named_at = dict(list(self._named_at.items())[-MAX_ADDRESSES:])
+        return bool(elsewhere)
+
+    def is_due(self, served: LineageReport | None) -> bool:
+        """:param served: the report of our leader, if there is one."""
+        since_last = self._now() - self._asked_at
+        if self._now() < self._hurry_until:
+            return True
+        if served is None:
+            return since_last >= LEADERLESS_INTERVAL
+        has_somewhere_to_ask = self._named_at or self._machine.options.hints or any(self._hosts_of_forks(served))
+        return bool(has_somewhere_to_ask) and since_last >= SEARCH_INTERVAL
+
+    async def ask(self, served: LineageReport | None, further: Iterable[str]) -> dict[str, LineageReport]:
+        """Ask all members that this machine knows of, and those at the further addresses."""
+        self._asked_at = self._now()
+        hosts = dict.fromkeys(self._hosts_of_forks(served)) if served else {}
+        guessed = (str(Address(host, port)) for host in hosts for port in LIKELY_MEMBER_PORTS)
+        return await ask_members(self._machine, self._runtime, (*self._named_at, *further, *guessed))
+
+    def _hosts_of_forks(self, served: LineageReport) -> Iterator[str]:
+        """The hosts with the other branch of an open fork, if no address is known there."""
+        known = {self._machine.host, *(parse_address(address).host for address in self._named_at)}
+        for fork in served.open_forks:
+            if fork.host and fork.host not in known:
+                yield fork.host
+
+
+async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str] = ()) -> dict[str, LineageReport]:
+    """The reports of the machine's members and of those at the further addresses, as far as they answer.
+
+    Each learns where our members are, so that its machine comes to the same result."""
+    request = GetLineage(of_leader=False, rivals=tuple(machine.config.members.values())[:MAX_META_MEMBERS])
+    login = machine.login
+
+    async def ask_one(address: str) -> LineageReport | None:
+        try:
+            return await ask(runtime, address, request, LineageReport, login)
+        except DFSError:  # it is down, or no member is there
+            return None
+
+    addresses = list(dict.fromkeys((*machine.addresses, *sorted(machine.avoided), *further)))
+    answers = await gather(runtime.reactor, map(ask_one, addresses))
+    return {address: report for address, report in zip(addresses, answers, strict=True) if report is not None}
+
+
+async def ask_widely(machine: Machine, runtime: Runtime) -> dict[str, LineageReport]:
+    """The reports of the machine's members, and of all members that these have heard of."""
+    reports = await ask_members(machine, runtime)
+    named = [address for each in reports.values() for address in (*each.rivals, *(m.address for m in each.members))]
+    further = [address for address in named if address not in machine.addresses and address not in reports]
+    return await ask_members(machine, runtime, further) if further else reports

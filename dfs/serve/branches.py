@@ -1,0 +1,205 @@
+"""Which branch of a cluster's history a machine follows (doc/adr/lineage.md).  Pure.
+
+Problem: disks are restored, cloned and recovered elsewhere, and then two states of one cluster meet.  Each has members
+that elect a leader among themselves, which makes it a *branch*.  Only the owner knows which one is wanted.
+
+Design: a machine leaves its branch only if that loses nothing, or if the owner has said so.  Otherwise both branches go
+on, and each shows the fork.  No clock and no age decides.  A recovery names its branch by a new *epoch*.  Members that
+were put back keep their epoch, so two branches can have the same one.
+
+Invariants, which the tests search exhaustively:
+
+- a machine leaves a branch that it has served only for one that contains it, for one that the owner has chosen over
+  it, or for the one that a majority of its own members has elected;
+- two machines never swap their branches, and no choices lead round in a circle.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection, Iterable, Mapping
+
+from attrs import frozen
+
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.lineage import Lineage, Order, compare, contains
+from dfs.protocol.messages import Fork
+from dfs.raft.survivor import epoch_of
+
+
+@frozen
+class Branch:
+    """What one machine knows of a branch.
+
+    :ivar members: their addresses, by name.
+    :ivar lineages: its leader's; without a leader, those of its members and what the machine has last served of it.
+    :ivar has_majority: enough of its members are there to elect a leader.
+    :ivar followers: the members that have answered and are in its leader's run.
+    :ivar overruled: the epochs that the owner has left for this branch.
+    :ivar given_up: the forks that the owner has ended in favour of this branch.
+    """
+
+    epoch: int
+    members: Mapping[str, str]
+    lineages: tuple[MemberLineage, ...] = ()
+    has_leader: bool = False
+    has_majority: bool = False
+    followers: frozenset[str] = frozenset()
+    overruled: Collection[int] = ()
+    given_up: tuple[Fork, ...] = ()
+
+    @property
+    def can_serve(self) -> bool:
+        return self.has_leader or self.has_majority
+
+    def has_changes_of(self, lineage: Lineage) -> bool:
+        return any(contains(own.logged, lineage) for own in self.lineages)
+
+    def changes_missing_in(self, other: Branch) -> list[Lineage]:
+        """Those of its lineages that the other branch does not contain."""
+        return [own.logged for own in self.lineages if not other.has_changes_of(own.logged)]
+
+
+class Choice(enum.Enum):
+    """Whether a machine leaves our branch for theirs, and why."""
+
+    CHOSEN_BY_OWNER = "follow: the owner has chosen theirs"
+    ELECTED_BY_OUR_MEMBERS = "follow: most of our members have elected their leader"
+    AHEAD = "follow: theirs has all our changes, and more"
+    ONLY_ONE_WITH_LEADER = "follow: theirs has all our changes, and only theirs can serve"
+    OLDER_EQUAL = "follow: both serve the same changes, and theirs was there first"
+    LAST_SERVED = "follow: this machine has served theirs last"
+    BEST_AT_START = "follow: this machine has served neither, and theirs is more complete"
+
+    KEPT_BY_OWNER = "stay: the owner has chosen ours"
+    CANNOT_SERVE = "stay: theirs cannot serve"
+    LACKS_OUR_CHANGES = "stay: theirs lacks changes of ours"
+    NO_BETTER = "stay: theirs has nothing that speaks for it"
+
+    @property
+    def follows(self) -> bool:
+        return self in _FOLLOWING
+
+
+_FOLLOWING = frozenset((
+    Choice.CHOSEN_BY_OWNER, Choice.ELECTED_BY_OUR_MEMBERS, Choice.AHEAD, Choice.ONLY_ONE_WITH_LEADER,
+    Choice.OLDER_EQUAL, Choice.LAST_SERVED, Choice.BEST_AT_START,
+))  # fmt: skip
+
+
+def best_branch(ours: Branch, others: Iterable[Branch], last_served: int | None) -> Branch:
+    """The branch that a machine follows next.  That is ``ours`` itself if it stays.
+
+    :param last_served: the epoch that the machine remembers, or None.
+    """
+    best = ours
+    for theirs in others:
+        if choose(best, theirs, last_served).follows:
+            best = theirs
+    return best
+
+
+def choose(ours: Branch, theirs: Branch, last_served: int | None) -> Choice:
+    """Decide between the branch that a machine follows and another one.  The first rule that applies wins."""
+    if ours.has_leader and not theirs.can_serve:
+        return Choice.CANNOT_SERVE
+    if _is_chosen_over(theirs, ours):
+        return Choice.CHOSEN_BY_OWNER
+    if _is_chosen_over(ours, theirs):
+        return Choice.KEPT_BY_OWNER
+    if _has_taken_our_majority(theirs, ours):
+        return Choice.ELECTED_BY_OUR_MEMBERS
+    if is_ahead(theirs, ours):
+        return Choice.AHEAD
+
+    if not ours.has_leader and not theirs.has_leader:
+        return _choose_at_start(ours, theirs, last_served)
+    if not _contains(theirs, ours):
+        return Choice.LACKS_OUR_CHANGES
+
+    # Both have the same changes, so neither choice loses one.
+    if not ours.can_serve:
+        return Choice.ONLY_ONE_WITH_LEADER
+    if ours.has_leader and theirs.has_leader and _seniority(theirs) > _seniority(ours):
+        return Choice.OLDER_EQUAL
+    return Choice.NO_BETTER
+
+
+def is_ahead(one: Branch, other: Branch) -> bool:
+    """Whether ``one`` has all changes of ``other``, and a committed one that ``other`` lacks."""
+    has_more = any(not other.has_changes_of(own.committed) for own in one.lineages)
+    return bool(other.lineages) and has_more and _contains(one, other)
+
+
+def _contains(one: Branch, other: Branch) -> bool:
+    """Whether ``one`` has every change that ``other`` may have acknowledged.
+
+    That includes the ends of its logs, because a power cut takes the latest marks of what is committed."""
+    return not other.changes_missing_in(one)
+
+
+def _seniority(branch: Branch) -> tuple[int, int, list[str]]:
+    """Every machine computes the same.  A recovery that has changed nothing loses to the cluster that it came from."""
+    return -branch.epoch, len(branch.members), sorted(branch.members)
+
+
+def _has_taken_our_majority(theirs: Branch, ours: Branch) -> bool:
+    """Whether members that were put back have gone on without us.  Our branch can never elect a leader again then, and
+    its clients reach theirs at the same addresses."""
+    if ours.has_leader or not theirs.has_leader or theirs.epoch != ours.epoch:
+        return False
+    if theirs.members.keys() == ours.members.keys():
+        return True
+    return 2 * len(theirs.followers & ours.members.keys()) > len(ours.members)
+
+
+# ---- the owner's choice
+
+
+def _is_chosen_over(one: Branch, other: Branch) -> bool:
+    """Whether the owner has chosen ``one`` over ``other``, and has not chosen otherwise since.
+
+    A recovery from a named folder overrules the epoch that was served.  It is a new branch, so it comes after any
+    choice that the old one has recorded."""
+    if one.epoch != other.epoch and (other.epoch in one.overruled) != (one.epoch in other.overruled):
+        return other.epoch in one.overruled
+
+    against_other = _forks_against(one, other)
+    if not _forks_against(other, one):
+        return bool(against_other)
+    # The owner has kept each of them.  A choice is a change, so only the later one knows all of the other branch.
+    return any(all(contains(fork.lineage, own.committed) for own in other.lineages) for fork in against_other)
+
+
+def _forks_against(one: Branch, other: Branch) -> list[Fork]:
+    """The forks of ``one`` by which the owner has given up the changes of ``other``."""
+    missing = other.changes_missing_in(one)
+
+    def is_of_other(fork: Fork) -> bool:
+        # A position names no epoch, and any recovery gives up those that it finds.  Within one epoch, none has run.
+        epoch = epoch_of(fork.lineage.term) if fork.has_member else one.epoch
+        return epoch == other.epoch and any(compare(fork.lineage, each) is not Order.FORKED for each in missing)
+
+    return [fork for fork in one.given_up if is_of_other(fork)]
+
+
+# ---- two branches on the disks of one machine, before either has a leader
+
+
+def _choose_at_start(ours: Branch, theirs: Branch, last_served: int | None) -> Choice:
+    if is_ahead(ours, theirs):
+        return Choice.LACKS_OUR_CHANGES
+    if ours.epoch == last_served:
+        return Choice.NO_BETTER
+    if theirs.epoch == last_served:
+        return Choice.LAST_SERVED
+
+    if ours.lineages and theirs.lineages:
+        is_better = _completeness(theirs) > _completeness(ours)
+    else:
+        is_better = theirs.epoch > ours.epoch  # folders of 0.4.0 tell no lineage, and that release chose so
+    return Choice.BEST_AT_START if is_better else Choice.NO_BETTER
+
+
+def _completeness(branch: Branch) -> tuple[bool, int, int]:
+    return branch.has_majority, max(own.logged.changes for own in branch.lineages), branch.epoch

@@ -1,0 +1,90 @@
+"""What the members have said in one round, as far as `dfs serve` needs it.  Pure."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.client.admin.status import Look, best_view
+from dfs.disk.probe import DiskState
+from dfs.protocol.messages import ChunkServerInfo, MetaMember, ProblemKind, Status
+from dfs.raft.survivor import epoch_of
+
+
+@frozen
+class MemberStatus:
+    """:ivar address: "" if it is not known.  A member that is catching up names former members without theirs.
+    :ivar applied: the last log entry in its tables; 0 if it has none, or does not answer.
+    :ivar is_too_old: the others refuse it because of its version.
+    """
+
+    name: str
+    address: str
+    answers: bool
+    applied: int = 0
+    has_failed_disk: bool = False
+    is_too_old: bool = False
+
+
+@frozen
+class ClusterStatus:
+    """The leader's view where there is one, else that of the highest term.
+
+    :ivar gateways: their names, which are their addresses.
+    """
+
+    leader: str | None
+    term: int
+    members: tuple[MemberStatus, ...]
+    chunk_servers: tuple[ChunkServerInfo, ...] = ()
+    gateways: frozenset[str] = frozenset()
+    files: int = 0
+
+    @property
+    def epoch(self) -> int:
+        return epoch_of(self.term)
+
+    @property
+    def answering(self) -> set[str]:
+        return {member.name for member in self.members if member.answers}
+
+    @property
+    def working(self) -> list[str]:
+        """The members that answer, and whose disks have not failed."""
+        return [member.name for member in self.members if member.answers and not member.has_failed_disk]
+
+    @property
+    def too_old(self) -> list[str]:
+        return [member.name for member in self.members if member.is_too_old]
+
+    @property
+    def addresses(self) -> dict[str, str]:
+        """Of the members, by name."""
+        return {member.name: member.address for member in self.members if member.address}
+
+    @property
+    def applied(self) -> dict[str, int]:
+        """Of the members that answer and have tables, by name."""
+        return {member.name: member.applied for member in self.members if member.applied}
+
+
+def status_of(look: Look) -> ClusterStatus:
+    best = best_view(look.views)
+    views = {view.node: view for view in look.views}
+    too_old = {alarm.subject for alarm in best.typed_alarms if alarm.kind == ProblemKind.TOO_OLD}
+    return ClusterStatus(
+        leader=look.leader,
+        term=best.term,
+        members=tuple(_member(member, views.get(member.name), member.name in too_old) for member in best.members),
+        chunk_servers=best.chunk_servers,
+        gateways=frozenset(gateway.name for gateway in best.gateways),
+        files=best.files,
+    )
+
+
+def _member(listed: MetaMember, view: Status | None, is_too_old: bool) -> MemberStatus:
+    if view is None:
+        return MemberStatus(listed.name, listed.address, answers=False, is_too_old=is_too_old)
+
+    disk = next((own.disk for own in view.members if own.name == listed.name), listed.disk)
+    has_failed_disk = disk is not None and disk.state is DiskState.FAILED
+    return MemberStatus(listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old)

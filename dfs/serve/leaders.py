@@ -1,0 +1,191 @@
+"""Which of the leaders that answer is this machine's, and what follows for the others.  Pure.
+
+Problem: an address does not say which branch answers there.  A recovery keeps its member's port, and a member that was
+put back even keeps its name and epoch.
+
+Design: the members' reports are sorted into branches by their lineages, and :mod:`dfs.serve.branches` decides between
+those.  A branch that this machine does not follow is *foreign*.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from attrs import evolve, frozen
+
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.lineage import Lineage, have_parted
+from dfs.protocol.messages import LineageReport
+from dfs.raft.survivor import epoch_of
+from dfs.serve.branches import Branch, best_branch
+from dfs.serve.rollback import lacks
+
+
+@frozen
+class Observation:
+    """What a machine knows after it has asked the members.
+
+    :ivar local: the branch that it follows, as its disks show it.  ``other_local`` are the other branches on them.
+    :ivar own_members: those of our branch on this machine, with the lineages of their folders where these are known.
+    :ivar reports: by the address that was asked.
+    :ivar last_epoch: of the state that it has last served, or None.  ``last_position`` is how far that had come.
+    :ivar is_overdue: our branch has been without a leader for so long that it may never elect one.
+    """
+
+    local: Branch
+    other_local: tuple[Branch, ...]
+    own_members: Mapping[str, Lineage | None]
+    reports: Mapping[str, LineageReport]
+    last_epoch: int | None = None
+    last_position: Lineage = Lineage()
+    is_overdue: bool = False
+
+
+@frozen
+class Decision:
+    """:ivar branch: the one that this machine follows from now on.
+    :ivar is_new: the machine has to take that branch's epoch and members.
+    :ivar leader: the report of that branch's leader, or None if it has none.
+    :ivar dismissed: the members here that cannot go on under that leader.
+    :ivar foreign_leaders: their reports, by address.
+    :ivar foreign: the addresses at which members of those leaders have answered.
+    :ivar to_ask: addresses at which members of another branch may answer.
+    """
+
+    branch: Branch
+    is_new: bool
+    leader: LineageReport | None
+    dismissed: frozenset[str]
+    foreign_leaders: Mapping[str, LineageReport]
+    foreign: frozenset[str]
+    to_ask: tuple[str, ...]
+
+
+def decide(seen: Observation) -> Decision:
+    leaders = _one_leader_for_each_branch(seen.reports)
+    led = {address: branch_of(leader, seen.reports.values()) for address, leader in leaders.items()}
+
+    our_address = next((address for address, leader in leaders.items() if _is_ours(leader, seen)), None)
+    ours = _without_leader(seen, leaders.values()) if our_address is None else led[our_address]
+    others = [branch for address, branch in led.items() if address != our_address]
+    if ours.has_leader:  # otherwise the machine has compared its disks already
+        led_epochs = {branch.epoch for branch in others}
+        others += [branch for branch in seen.other_local if branch.epoch not in led_epochs]
+    best = best_branch(ours, others, seen.last_epoch)
+
+    leader = next((leaders[address] for address, branch in led.items() if branch is best), None)
+    foreign_leaders = {address: leaders[address] for address, branch in led.items() if branch is not best}
+    foreign = [
+        address
+        for address, report in seen.reports.items()
+        if any(_is_follower(report, foreign_leader) for foreign_leader in foreign_leaders.values())
+    ]
+    return Decision(
+        branch=best,
+        is_new=_is_new(best, ours, seen),
+        leader=leader,
+        dismissed=frozenset() if leader is None else _parted_from(leader, seen),
+        foreign_leaders=foreign_leaders,
+        foreign=frozenset(foreign),
+        to_ask=_addresses_to_ask(seen, leaders.values()),
+    )
+
+
+def branch_of(leader: LineageReport, reports: Collection[LineageReport] = ()) -> Branch:
+    return Branch(
+        epoch=epoch_of(leader.term),
+        members={member.name: member.address for member in leader.members},
+        lineages=(MemberLineage(leader.lineage, leader.lineage),),
+        has_leader=True,
+        followers=frozenset(report.node for report in reports if _is_follower(report, leader)),
+        overruled=leader.overruled,
+        given_up=tuple(fork for fork in leader.forks if fork.is_given_up),
+    )
+
+
+def _one_leader_for_each_branch(reports: Mapping[str, LineageReport]) -> dict[str, LineageReport]:
+    """By address, the highest term first.  A leader that was deposed may not know it yet."""
+    claiming = [(address, report) for address, report in reports.items() if report.is_leader]
+    found: dict[str, LineageReport] = {}
+    for address, report in sorted(claiming, key=lambda each: -each[1].term):
+        if not any(_can_go_on_together(report, leader) for leader in found.values()):
+            found[address] = report
+    return found
+
+
+def _can_go_on_together(one: LineageReport, other: LineageReport) -> bool:
+    return epoch_of(one.term) == epoch_of(other.term) and not have_parted(one.lineage, other.lineage)
+
+
+def _is_follower(report: LineageReport, leader: LineageReport) -> bool:
+    """Whether a member has applied entries of this leader's run.  One that is further behind may fit two branches."""
+    return _can_go_on_together(report, leader) and report.lineage.runs[-1:] == leader.lineage.runs[-1:]
+
+
+def _is_ours(leader: LineageReport, seen: Observation) -> bool:
+    """Whether a leader goes on from what this machine has served, and from what a member here holds."""
+    if epoch_of(leader.term) != seen.local.epoch or lacks(leader.lineage, seen.last_position):
+        return False
+    if {member.name for member in leader.members} == seen.local.members.keys():
+        return True  # a majority of our own members has elected it
+
+    own = [lineage for lineage in _own_lineages(seen).values() if lineage.has_runs]
+    return not own or not all(have_parted(lineage, leader.lineage) for lineage in own)
+
+
+def _own_lineages(seen: Observation) -> dict[str, Lineage]:
+    """Of the members here, by name.  What a member answers is newer than what was read from its folder."""
+    lineages = {name: lineage for name, lineage in seen.own_members.items() if lineage is not None}
+    for report in seen.reports.values():
+        if report.node in seen.own_members and epoch_of(report.term) == seen.local.epoch:
+            lineages[report.node] = report.lineage
+    return lineages
+
+
+def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Branch:
+    """Our branch while none of the leaders is its own, with what its members have answered."""
+    local = seen.local
+    rolled_back = [leader for leader in leaders if epoch_of(leader.term) == local.epoch]
+    answering = {
+        report.node: report.lineage
+        for report in seen.reports.values()
+        if report.node in local.members and epoch_of(report.term) == local.epoch
+        if all(have_parted(report.lineage, leader.lineage) for leader in rolled_back)
+    }
+
+    has_answering_majority = 2 * len(answering) > len(local.members)
+    has_local_majority = local.has_majority and not rolled_back
+    return evolve(
+        local,
+        lineages=(*local.lineages, *(MemberLineage(lineage, lineage) for lineage in answering.values())),
+        has_majority=(has_answering_majority or has_local_majority) and not seen.is_overdue,
+    )
+
+
+def _is_new(best: Branch, ours: Branch, seen: Observation) -> bool:
+    known = seen.local.members.keys()
+    if best is not ours:
+        return best.epoch != seen.local.epoch or best.members.keys() != known
+    return best.has_leader and best.followers.isdisjoint(known)  # no member that we know would lead us to it
+
+
+def _parted_from(leader: LineageReport, seen: Observation) -> frozenset[str]:
+    """The members here that have applied other entries than the leader."""
+    if epoch_of(leader.term) != seen.local.epoch:
+        return frozenset()  # members of another epoch stop anyway
+    answered = (report.node for report in seen.reports.values() if have_parted(report.lineage, leader.lineage))
+    parted = {*leader.parted, *answered} - {leader.node}
+    return frozenset(parted & seen.own_members.keys())
+
+
+def _addresses_to_ask(seen: Observation, leaders: Collection[LineageReport]) -> tuple[str, ...]:
+    """Those that other machines have left with the members, and the members that a foreign one names."""
+    addresses: list[str] = []
+    for report in seen.reports.values():
+        addresses += report.rivals
+        has_other_epoch = report.term != 0 and epoch_of(report.term) != seen.local.epoch
+        has_parted = any(have_parted(report.lineage, leader.lineage) for leader in leaders)
+        is_foreign_leader = report.is_leader and not _is_ours(report, seen)
+        if has_other_epoch or has_parted or is_foreign_leader:
+            addresses += [member.address for member in report.members]
+    return tuple(dict.fromkeys(addresses))

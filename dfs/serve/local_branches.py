@@ -1,0 +1,78 @@
+"""The branches that this machine's disks show.
+
+A disk with a member of another branch keeps that branch's config, and so the names and addresses of its members.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.messages import LineageReport
+from dfs.serve.branches import Branch
+from dfs.serve.disk import Disk
+from dfs.serve.leaders import Observation
+from dfs.serve.machine import Machine
+from dfs.serve.record import DiskRecord, MachineConfig
+
+Members = list[tuple[Disk, DiskRecord]]
+
+
+def all_members(machine: Machine) -> Members:
+    """The disks in use that have a member."""
+    return [(disk, record) for disk, record in machine.in_use() if record.member and disk.saved]
+
+
+def our_members(machine: Machine) -> Members:
+    return [(disk, record) for disk, record in all_members(machine) if machine.is_on_our_branch(record)]
+
+
+def other_members(machine: Machine) -> Members:
+    return [(disk, record) for disk, record in all_members(machine) if not machine.is_on_our_branch(record)]
+
+
+def ours(machine: Machine) -> Branch:
+    """The branch that this machine follows, without what its leader or other machines know."""
+    return _branch(machine, machine.config, our_members(machine))
+
+
+def others(machine: Machine) -> tuple[Branch, ...]:
+    """The other branches.  There are none until the logs of their members have been read."""
+    members = other_members(machine)
+    if not all(disk.is_log_read for disk, _ in members):
+        return ()
+
+    found = []
+    for epoch in sorted({record.member_epoch for _, record in members if record.config.epoch == record.member_epoch}):
+        own = [(disk, record) for disk, record in members if record.member_epoch == epoch]
+        configs = (record.config for _, record in own if record.config.epoch == epoch)
+        found.append(_branch(machine, max(configs, key=lambda config: config.revision), own))
+    return tuple(found)
+
+
+def _branch(machine: Machine, config: MachineConfig, members: Members) -> Branch:
+    lineages = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None]
+    if machine.last_served.epoch == config.epoch:
+        position = machine.last_served.position
+        lineages.append(MemberLineage(position, position))
+
+    present = {record.member for disk, record in members if disk.is_present and record.recovery is None}
+    has_majority = 2 * len(present & config.members.keys()) > len(config.members)
+    return Branch(config.epoch, config.members, tuple(lineages), has_majority=has_majority)
+
+
+def observe(machine: Machine, reports: Mapping[str, LineageReport], is_overdue: bool) -> Observation:
+    """All that :mod:`dfs.serve.leaders` needs."""
+    own_members = {
+        record.member: disk.member_lineage.committed if disk.member_lineage else None
+        for disk, record in our_members(machine)
+    }
+    return Observation(
+        local=ours(machine),
+        other_local=others(machine),
+        own_members=own_members,
+        reports=reports,
+        last_epoch=machine.last_served.epoch,
+        last_position=machine.last_served.position,
+        is_overdue=is_overdue,
+    )

@@ -1,0 +1,75 @@
+"""Where the members are, when machines change their addresses and disks move.  Pure.
+
+A member is where the chunk server of its disk has registered with the present leader.  An older registration may be of
+another machine, to which the disk was lent.  Until the leader has seen a move, a hint from the owner or from a peer
+counts more.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+
+from attrs import frozen
+
+from dfs.protocol.values import NodeState
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
+from dfs.serve.cluster_status import ClusterStatus
+from dfs.serve.network import NO_PORT
+from dfs.serve.plan import host_of
+
+
+@frozen
+class Located:
+    """:ivar members: their addresses, by name.
+    :ivar hints: those that the leader has not confirmed yet.
+    """
+
+    members: Mapping[str, str]
+    hints: Mapping[str, str]
+
+
+def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str, str]) -> Located:
+    """Find the members of a status.  Without a leader they stay the same, and only hints move them.
+
+    :param former: the addresses that were known so far, by member.
+    :param hints: hosts, by member.
+    """
+    listed = status.addresses if status.leader else former
+    registered = _registered_hosts(status)
+    members = {}
+    open_hints = dict(hints)
+    for name, address in listed.items():
+        known = former.get(name, address)
+        host = hints.get(name) or host_of(known)
+        confirmed = registered.get(disk_of(name))
+        if status.leader and is_metadata_disk(disk_of(name)):
+            confirmed = host_of_member(name, host, registered)
+
+        if confirmed == hints.get(name):
+            open_hints.pop(name, None)
+        port = parse_address(address).port
+        if port == NO_PORT:  # the leader's machine avoids that member
+            port = parse_address(known).port
+        members[name] = str(Address(open_hints.get(name) or confirmed or host, port))
+    return Located(members, open_hints)
+
+
+def _registered_hosts(status: ClusterStatus) -> dict[str, str]:
+    """Of the living chunk servers that this leader has heard, by name."""
+    if not status.leader:
+        return {}
+    heard = (server for server in status.chunk_servers if server.free or server.disk)
+    return {server.name: host_of(server.address) for server in heard if server.state is NodeState.ALIVE}
+
+
+def host_of_member(member: str, former: str, hosts: Mapping[str, str]) -> str:
+    """Where the member of a metadata disk is: where it was, until the data disks of its machine have left that address.
+
+    :param hosts: of the chunk servers that are alive, by name.
+    """
+    beside = Counter(host for name, host in hosts.items() if machine_of(name) == machine_of(disk_of(member)))
+    if former in hosts.values() or not beside:
+        return former
+    return beside.most_common(1)[0][0]

@@ -1,0 +1,98 @@
+"""Lets this machine's members start, after their folders have been compared by :mod:`dfs.serve.rollback`."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.runtime.local_cluster import METADATA
+from dfs.serve import local_branches
+from dfs.serve.disk import Disk
+from dfs.serve.machine import Machine
+from dfs.serve.rollback import held_back, is_behind
+from dfs.serve.servers import Servers
+
+
+class MemberStarts:
+    """Keeps ``cleared`` and ``held_back`` of the servers."""
+
+    def __init__(self, machine: Machine, servers: Servers) -> None:
+        self._machine = machine
+        self._servers = servers
+        self._started_behind: dict[str, MemberLineage] = {}
+        self._to_read: set[str] | None = None
+
+    def read_own_logs(self) -> bool:
+        """Stop our members once, and have their logs read before they start again.  Returns whether that is done."""
+        if self._to_read is None:
+            self._to_read = {record.member for _, record in local_branches.our_members(self._machine)}
+            self._servers.cleared -= self._to_read
+        return not self._to_read
+
+    def read_logs(self) -> bool:
+        """Have the logs of the stopped members read, if the disks show several branches.  The file of a member's
+        lineage is not exact enough to choose between those.  Returns False while that is worth a wait."""
+        servers = self._servers
+        if not local_branches.other_members(self._machine):
+            return True
+
+        servers.cleared &= {record.member for _, record in local_branches.our_members(self._machine)}
+        stopped = [
+            disk
+            for disk, record in local_branches.all_members(self._machine)
+            if servers.has_ended(record.member) and record.member not in servers.cleared
+        ]
+        unread = [disk for disk in stopped if not disk.read_log()]
+        return not unread
+
+    def clear(self, has_leader: bool) -> bool:
+        """Let the members start, but for those that were put back and could make an older state the present.
+
+        Returns False while it waits for a log to be read."""
+        machine = self._machine
+        servers = self._servers
+        members = local_branches.our_members(machine)
+        servers.cleared &= {record.member for _, record in members}
+        self._started_behind = {
+            name: lineage
+            for name, lineage in self._started_behind.items()
+            if name in servers.cleared and not has_leader and not servers.is_removed(name)
+        }
+
+        # A member that the config lists goes before one that may have been removed.
+        waiting = [(disk, record) for disk, record in members if record.member not in servers.cleared]
+        waiting.sort(key=lambda each: each[1].member not in machine.config.members)
+        known = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None]
+        behind = {}
+        if self._to_read:
+            self._to_read &= {record.member for disk, record in members if not self._is_read(disk, record.member)}
+        unread = set(self._to_read or ())
+        for disk, record in waiting:
+            lineage = disk.member_lineage
+            if record.member in unread or lineage is None:
+                continue
+            if not is_behind(lineage, machine.last_served.position, known):
+                continue
+            if disk.read_log():
+                behind[record.member] = lineage
+            else:
+                unread.add(record.member)  # its log may have more than its file says
+
+        servers.held_back = held_back(behind, self._started_behind)
+        for _, record in waiting:
+            name = record.member
+            if name not in servers.held_back and name not in unread and record.recovery is None:
+                servers.cleared.add(name)
+                if name in behind:
+                    self._started_behind[name] = behind[name]
+
+        for disk, record in members:
+            if not servers.has_ended(record.member):
+                disk.is_log_read = False
+                if has_leader and (read := disk.lineages.get(METADATA)) and read.logged != read.committed:
+                    disk.lineages[METADATA] = evolve(read, logged=read.committed)  # the leader may have dropped the end
+        return not unread
+
+    def _is_read(self, disk: Disk, member: str) -> bool:
+        """Whether the member's log was read, or cannot be.  This asks for it once the member has stopped."""
+        return disk.hangs or (self._servers.has_ended(member) and disk.read_log())

@@ -1,0 +1,448 @@
+"""What a machine does in one round under a leader.  Pure.
+
+Problem: disks come, fail and leave, and nobody is there to tell the cluster.
+
+Design: the reconciler observes the cluster and this machine's disks into one frozen :class:`Observation`.
+:func:`make_plan` turns that into the actions that an operator would take.  Each action may be repeated, and the next
+round plans anew, so a crash loses nothing.  No action deletes anything without dfs.erasing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from attrs import frozen
+
+from dfs.protocol.messages import Backups, Coding, Members, NodeInfo
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme
+from dfs.protocol.values import NodeState
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.serve.copies import is_too_strict, next_scheme
+from dfs.serve.members import Add, DiskView, MemberView, Promote, Remove, Step, next_step
+from dfs.serve.record import DiskRecord, KnownDisk
+
+LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
+
+# ---- what is observed
+
+
+@frozen
+class LocalDisk:
+    """A disk that this machine uses.
+
+    :ivar record: what it should say.  ``saved`` is what it is known to say.
+    :ivar has_ended: its chunk server has stopped with an error.
+    :ivar is_refused: that error is the cluster's word that the disk was removed.
+    :ivar is_on_our_branch: it has a member, of the branch that this machine follows.
+    :ivar is_dismissed: that member is being stopped, so that its folder can be set aside.
+    :ivar may_drop_member: if the leader does not list that member, nothing is left to wait for.
+    """
+
+    path: str
+    record: DiskRecord
+    saved: DiskRecord | None
+    is_present: bool = True
+    has_problem: bool = False
+    has_ended: bool = False
+    is_refused: bool = False
+    is_on_our_branch: bool = False
+    is_dismissed: bool = False
+    may_drop_member: bool = True
+
+    @property
+    def name(self) -> str:
+        return self.record.name
+
+    @property
+    def has_failed(self) -> bool:
+        return self.has_problem or self.has_ended
+
+
+@frozen
+class AbsentDisk:
+    """A disk that this machine had, and that is not in use now.
+
+    :ivar is_named: the command line has its path.
+    :ivar alive_for: seconds for which the leader has called it alive all the same.
+    """
+
+    known: KnownDisk
+    is_named: bool = True
+    alive_for: float = 0.0
+
+
+@frozen
+class Observation:
+    """:ivar new_folders: the paths of the empty folders that may become disks.
+    :ivar listed: all chunk servers, also a dead one whose name another one has taken.
+    :ivar disk_views: of all disks that have a member or may get one, by name.
+    :ivar backups: None if the leader could not tell.
+    :ivar has_grown: a data disk was added, and the stored data has not been asked to spread yet.
+    :ivar may_ask_to_lead: this machine has not lately asked for the lead.
+    """
+
+    host: str
+    epoch: int
+    dead_after: float
+    disks: tuple[LocalDisk, ...]
+    absent: Mapping[str, AbsentDisk]
+    new_folders: tuple[str, ...]
+    listed: tuple[NodeInfo, ...]
+    members: Members
+    member_views: tuple[MemberView, ...]
+    disk_views: Mapping[str, DiskView]
+    coding: Coding
+    backups: Backups | None
+    has_grown: bool = False
+    may_ask_to_lead: bool = True
+
+    @property
+    def nodes(self) -> dict[str, NodeInfo]:
+        return nodes_by_name(self.listed)
+
+    @property
+    def default_policy(self) -> Policy | None:
+        return next((each.policy for each in self.coding.policies if not each.folder), None)
+
+    @property
+    def scheme(self) -> Scheme:
+        """The cluster's default."""
+        policy = self.default_policy
+        return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
+
+    def is_own_disk(self, name: str) -> bool:
+        return name in self.absent or any(disk.name == name for disk in self.disks)
+
+    def is_own_member(self, name: str) -> bool:
+        return self.is_own_disk(disk_of(name))
+
+
+def nodes_by_name(listed: tuple[NodeInfo, ...]) -> dict[str, NodeInfo]:
+    """A living chunk server hides a dead one of its name."""
+    return {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
+
+
+def data_disk_views(listed: tuple[NodeInfo, ...], disks: tuple[LocalDisk, ...], host: str) -> dict[str, DiskView]:
+    """The data disks of the cluster, for the placement of its members."""
+    views = {
+        name: DiskView(
+            host_of(node.address),
+            is_alive=node.state in (NodeState.ALIVE, *LEAVING),
+            is_leaving=node.removing or node.state in LEAVING,
+            is_excused=node.state is NodeState.MAINTENANCE,
+            fullness=node.fullness,
+        )
+        for name, node in nodes_by_name(listed).items()
+    }
+    for disk in disks:
+        if disk.record.has_chunks:  # a disk that could not register is not one that was forgotten
+            unregistered = DiskView(host, is_alive=disk.is_refused, is_leaving=disk.is_refused)
+            views.setdefault(disk.name, unregistered)
+    return views
+
+
+def host_of(address: str) -> str:
+    return parse_address(address).host
+
+
+# ---- what is done.  Disks of this machine are named by their paths.  Promote and Remove are actions too.
+
+
+@frozen
+class AdoptFolder:
+    """Make an empty folder a disk."""
+
+    path: str
+
+
+@frozen
+class ForgetDisk:
+    """Stop expecting an absent disk on this machine."""
+
+    name: str
+
+
+@frozen
+class RetireDisk:
+    """Take the key from a disk that the cluster has removed, if dfs.erasing allows that."""
+
+    path: str
+
+
+@frozen
+class RemoveNode:
+    """Have the cluster forget a replaced disk, once all that it held has its copies elsewhere."""
+
+    name: str
+    number: int
+
+
+@frozen
+class RenewPolicy:
+    """Set a folder's scheme again, so that its limit for a machine fits the disks."""
+
+    folder: str
+    scheme: Scheme
+
+
+@frozen
+class SetDefaultScheme:
+    """:ivar present: None if the cluster has no default yet."""
+
+    scheme: Scheme
+    present: Scheme | None
+
+
+@frozen
+class ConfirmMember:
+    """Record on a disk that its member belongs to this epoch."""
+
+    path: str
+
+
+@frozen
+class CreateMember:
+    path: str
+
+
+@frozen
+class AddLearner:
+    """Have the cluster let in the member that was created on this disk."""
+
+    path: str
+    member: str
+
+
+@frozen
+class DismissMember:
+    """Have the cluster confirm that this is no member, and then stop it."""
+
+    path: str
+    member: str
+
+
+@frozen
+class SetMemberAside:
+    """Rename the folder of a dismissed member, once it has stopped."""
+
+    path: str
+    member: str
+
+
+@frozen
+class TransferLead:
+    member: str
+
+
+@frozen
+class Rebalance:
+    """Let stored data move to a new disk."""
+
+
+DiskAction = AdoptFolder | ForgetDisk | RetireDisk | ConfirmMember | CreateMember | SetMemberAside
+SettingAction = RemoveNode | RenewPolicy | SetDefaultScheme
+MemberAction = AddLearner | DismissMember | Promote | Remove | TransferLead
+Action = DiskAction | SettingAction | MemberAction | Rebalance
+
+
+@frozen
+class Plan:
+    """:ivar is_adding: new disks of this machine have not registered yet, so the scheme may still change.
+    :ivar is_settled: nothing is under way on this machine.
+    :ivar pair: the only two members, if both are here and stay; else empty.  None if this round cannot tell.
+    """
+
+    actions: tuple[Action, ...]
+    is_adding: bool
+    is_settled: bool
+    pair: frozenset[str] | None = None
+
+
+def make_plan(seen: Observation) -> Plan:
+    is_adding = bool(seen.new_folders) or any(_is_registering(disk, seen) for disk in seen.disks)
+    is_busy = is_adding or seen.backups is None or _is_starting(seen)
+
+    actions: list[Action] = [AdoptFolder(path) for path in seen.new_folders]
+    actions += _forget_disks(seen)
+    actions += [RetireDisk(disk.path) for disk in seen.disks if disk.is_refused and not disk.record.member]
+    if not is_adding and seen.backups is not None:
+        actions += _choose_schemes(seen, seen.backups)
+
+    pair = None
+    if not is_adding and seen.members.leader == seen.members.node:
+        step = _next_member_step(seen)
+        member_actions = [*_own_members(seen, step), *_release_metadata_disks(seen), *_change_members(seen, step)]
+        actions += member_actions
+        is_busy |= step is not None or any(isinstance(action, _TAKE_A_WHILE) for action in member_actions)
+        pair = _pair(seen) if step is None else frozenset()
+
+    if seen.has_grown and not is_busy:
+        actions.append(Rebalance())
+    return Plan(tuple(actions), is_adding, not is_busy, pair)
+
+
+_TAKE_A_WHILE = (DismissMember, SetMemberAside, TransferLead)
+
+# ---- disks
+
+
+def _is_registering(disk: LocalDisk, seen: Observation) -> bool:
+    return disk.record.has_chunks and disk.name not in seen.nodes and not disk.has_failed
+
+
+def _is_starting(seen: Observation) -> bool:
+    """Whether a disk is still being written, or its server has not reached the leader.
+
+    A failed disk does not count, or the machine would never be settled."""
+    nodes = seen.nodes
+    for disk in seen.disks:
+        is_unwritten = disk.saved is None or disk.saved.member != disk.record.member
+        if is_unwritten and not disk.has_problem:
+            return True
+        if disk.record.has_chunks and not disk.has_failed and not _is_serving(disk, nodes.get(disk.name), seen.host):
+            return True
+
+    elsewhere = (node for node in nodes.values() if host_of(node.address) != seen.host)
+    return any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
+
+
+def _is_serving(disk: LocalDisk, node: NodeInfo | None, host: str) -> bool:
+    if node is None or node.state is NodeState.DEAD:
+        return False
+    return _has_reported(node) and node.address == str(Address(host, disk.record.port))
+
+
+def _has_reported(node: NodeInfo) -> bool:
+    """After a restart the leader calls every recorded disk alive, but knows its space only from its first heartbeat."""
+    return node.total > 0
+
+
+def _forget_disks(seen: Observation) -> Iterator[Action]:
+    nodes = seen.nodes
+    for name, absent in seen.absent.items():
+        is_forgotten = name not in nodes and not is_metadata_disk(name)
+        is_on_another_machine = absent.alive_for > seen.dead_after
+        if is_forgotten or is_on_another_machine:
+            yield ForgetDisk(name)
+
+    for node in seen.listed:
+        is_replaced = node.name in seen.absent and seen.absent[node.name].known.is_replaced
+        was_emptied = seen.is_own_disk(node.name) and nodes[node.name] is not node
+        if (is_replaced or was_emptied) and node.state is NodeState.DEAD and not node.removing:
+            yield RemoveNode(node.name, node.node)
+
+
+def _release_metadata_disks(seen: Observation) -> Iterator[Action]:
+    """Of those on which the cluster has no member: forget the absent ones that are not expected back, and retire the
+    others with the machine's last data disk."""
+    with_member = {disk_of(member.name) for member in seen.members.members}
+    own = [*seen.absent, *(disk.name for disk in seen.disks)]
+    has_data_disk = not all(map(is_metadata_disk, own))
+
+    for name, absent in seen.absent.items():
+        is_expected = has_data_disk and absent.is_named and not absent.known.is_replaced
+        if is_metadata_disk(name) and name not in with_member and not is_expected:
+            yield ForgetDisk(name)
+
+    for disk in seen.disks:
+        if not has_data_disk and disk.name not in with_member and not disk.record.member:
+            yield RetireDisk(disk.path)
+
+
+# ---- redundancy
+
+
+def _choose_schemes(seen: Observation, backups: Backups) -> Iterator[Action]:
+    nodes = seen.nodes.values()
+    if any(_may_be_gone(node, seen) for node in nodes):
+        return
+
+    machines = seen.coding.machines
+    is_whole = all(node.state is NodeState.ALIVE for node in nodes)
+    for each in seen.coding.policies:
+        if is_whole and each.policy and not each.policy.automatic and is_too_strict(each.policy, machines):
+            yield RenewPolicy(each.folder, each.policy.scheme)
+
+    # The nodes' chunks cannot tell this: backups of the metadata are not files, and restored files are at no node yet.
+    is_empty = not backups.has_files
+    policy = seen.default_policy
+    if (scheme := next_scheme(policy, machines, is_empty, is_whole)) is not None:
+        yield SetDefaultScheme(scheme, policy.scheme if policy else None)
+
+
+def _may_be_gone(node: NodeInfo, seen: Observation) -> bool:
+    """Whether the leader counts a disk that may be lost.  It does until that is dead, also beside its replacement."""
+    if node.state is NodeState.ALIVE:
+        return node.name in seen.absent
+    return node.state in (NodeState.SUSPECT, NodeState.MAINTENANCE)
+
+
+# ---- members
+
+
+def _next_member_step(seen: Observation) -> Step:
+    prepared = {disk.name for disk in seen.disks if disk.record.member and disk.record.member_epoch == seen.epoch}
+    return next_step(seen.disk_views, seen.member_views, seen.dead_after, prepared) or _member_without_folder(seen)
+
+
+def _member_without_folder(seen: Observation) -> Remove | None:
+    """A member whose disk is here without it, as after that disk was put back, will never answer."""
+    here = {disk.name: disk.record.member for disk in seen.disks if disk.is_present}
+    for member in seen.member_views:
+        disk = disk_of(member.name)
+        if member.is_silent_beyond(seen.dead_after) and disk in here and here[disk] != member.name:
+            return Remove(member.name)
+    return None
+
+
+def _own_members(seen: Observation, step: Step) -> Iterator[Action]:
+    """Bring the members' folders on this machine in step with the leader's list."""
+    listed = {member.name for member in seen.members.members}
+    for disk in seen.disks:
+        member = disk.record.member
+        is_of_this_epoch = disk.record.member_epoch == seen.epoch
+        if disk.is_dismissed:
+            yield SetMemberAside(disk.path, member)
+        elif member in listed and disk.is_on_our_branch:
+            if not is_of_this_epoch:
+                yield ConfirmMember(disk.path)
+        elif step == Add(disk.name) and (not member or is_of_this_epoch):
+            yield from _add_member(disk)
+        elif member and disk.may_drop_member:
+            yield DismissMember(disk.path, member)
+
+
+def _add_member(disk: LocalDisk) -> Iterator[Action]:
+    """Each step waits until the one before it is on the disk, or the new member would get a former one's folder."""
+    member = disk.record.member
+    if disk.saved is not None and disk.saved.member == member:
+        yield AddLearner(disk.path, member) if member else CreateMember(disk.path)
+
+
+def _change_members(seen: Observation, step: Step) -> Iterator[Action]:
+    """The leader's machine promotes and removes, unless only this machine knows the reason."""
+    leads = seen.is_own_member(seen.members.node)
+    if isinstance(step, Promote) and leads:
+        yield step
+    elif isinstance(step, Remove):
+        is_on_own_metadata_disk = is_metadata_disk(disk_of(step.member)) and seen.is_own_member(step.member)
+        if leads or is_on_own_metadata_disk or step == _member_without_folder(seen):
+            yield step
+    elif step is None and (member := _better_leader(seen)):
+        yield TransferLead(member)
+
+
+def _better_leader(seen: Observation) -> str | None:
+    """The member on this machine's metadata disk, unless one on such a disk leads already."""
+    if not seen.may_ask_to_lead or is_metadata_disk(disk_of(seen.members.node)):
+        return None
+    fast = {disk.name for disk in seen.disks if not disk.record.has_chunks and not disk.has_problem}
+    able = (member.name for member in seen.members.members if member.voter and member.alive)
+    return next((name for name in able if disk_of(name) in fast), None)
+
+
+def _pair(seen: Observation) -> frozenset[str]:
+    members = seen.member_views
+    is_pair = len(members) == 2 and all(member.is_voter and seen.is_own_member(member.name) for member in members)
+    return frozenset(member.name for member in members) if is_pair else frozenset()

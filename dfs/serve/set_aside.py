@@ -1,0 +1,118 @@
+"""What becomes of the folder of a member that no longer runs.
+
+Such a folder is renamed, and so *set aside*.  dfs.erasing lets it be deleted only if the member has applied its own
+removal.  Every other one stays until the owner deletes it, and status lists it.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from attrs import frozen
+
+from dfs.erasing.gate import try_permit
+from dfs.erasing.proofs import DiskKey, MemberFolder
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.messages import Fork, LineageReport
+from dfs.runtime.local_cluster import METADATA
+from dfs.serve import fork_evidence
+from dfs.serve.disk import Disk
+from dfs.serve.machine import Machine
+
+
+class Standing(enum.Enum):
+    """How a folder that is set aside relates to the served state."""
+
+    REMOVED = "its member was removed, and it is about to be deleted"
+    SUPERSEDED = "the served state has all its changes"
+    FORKED = "it is the other branch of an open fork"
+    DOUBTFUL = "it may have changes that the served state lacks, and no fork is open for them"
+    DOUBTFUL_CLONE = "it lies on an unused clone of a disk, and the owner has chosen against it"
+
+
+@frozen
+class KeptFolder:
+    """:ivar length: the bytes that it takes on its disk, or 0 if that is not known."""
+
+    path: str
+    standing: Standing
+    length: int = 0
+
+
+def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing:
+    """Pure.
+
+    :param member: None if the lineage of the folder is not known.
+    """
+    if member is None:
+        return Standing.DOUBTFUL
+
+    evidence = Fork(member.acknowledged(served.lineage).tail(), "", has_member=True)
+    if not contains(served.lineage, evidence.lineage):
+        is_given_up = any(fork.settles(evidence) for fork in served.forks)
+        return Standing.DOUBTFUL if is_given_up else Standing.FORKED
+
+    # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
+    if member.is_damaged or not contains(served.lineage, member.logged):
+        return Standing.DOUBTFUL
+    return Standing.REMOVED if member.is_removed or not member.logged.index else Standing.SUPERSEDED
+
+
+def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
+    """The folders that are set aside on this machine, and the unused clones that the owner has chosen against."""
+    found = []
+    for disk, _ in machine.in_use():
+        for name in _names(disk):
+            assert disk.contents is not None
+            standing = standing_of(disk.lineages[name], served)
+            found.append(KeptFolder(f"{disk.contents.path}/{name}", standing, disk.lengths.get(name, 0)))
+
+    for disk in machine.unused_clones():
+        evidence = fork_evidence.of_folder(machine, disk, METADATA, served.lineage)
+        if evidence is None or disk.contents is None or contains(served.lineage, evidence.lineage):
+            continue
+        if any(fork.settles(evidence) for fork in served.forks):
+            found.append(KeptFolder(disk.contents.path, Standing.DOUBTFUL_CLONE))
+    return found
+
+
+def discard_removed_members(machine: Machine, served: LineageReport) -> None:
+    """Have the folders deleted that dfs.erasing lets go."""
+    for disk, _ in machine.in_use():
+        for name in _names(disk):
+            proof = folder_proof(disk.lineages[name], served)
+            if try_permit(proof) is not None:
+                disk.discard(name, proof)
+
+
+def folder_proof(member: MemberLineage | None, served: LineageReport) -> MemberFolder:
+    """Pure."""
+    return MemberFolder(
+        has_entries=member is None or member.logged.index > 0,
+        has_applied_removal=member is not None and member.is_removed,
+        logged=_logged(member),
+        served=served.lineage,
+        is_forked=bool(served.open_forks),
+    )
+
+
+def key_proof(disk: Disk, served: LineageReport) -> DiskKey | None:
+    """For a disk that the cluster has removed.  None until all members' folders on it are set aside and read."""
+    seen = disk.contents
+    if seen is None or not disk.is_present or disk.saved is None or disk.saved.member:
+        return None
+    if not disk.lineages.keys() >= {*seen.set_aside}:
+        return None
+
+    names = [*seen.set_aside, METADATA] if seen.has_metadata else seen.set_aside
+    members = tuple(_logged(disk.lineages.get(name)) for name in names)
+    return DiskKey(is_refused_as_removed=True, members=members, served=served.lineage)
+
+
+def _names(disk: Disk) -> list[str]:
+    return sorted(disk.lineages.keys() - {METADATA}) if disk.contents else []
+
+
+def _logged(member: MemberLineage | None) -> Lineage | None:
+    return None if member is None or member.is_damaged else member.logged

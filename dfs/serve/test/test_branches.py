@@ -1,0 +1,165 @@
+"""The choice of a branch, searched over all pairs and triples of a small scope (S85, S86)."""
+
+from functools import cache
+from itertools import permutations, product
+
+from attrs import evolve, frozen
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.messages import Fork
+from dfs.serve.branches import Branch, Choice, best_branch, choose
+from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT, STATES
+
+THREE, OTHER_THREE, ONE = ("a", "b", "c"), ("a", "b", "d"), ("a",)
+LED, ELECTING, MINORITY = (True, False), (False, True), (False, False)
+
+
+def branch(state, epoch=0, members=THREE, condition=LED, **more):
+    has_leader, has_majority = condition
+    return Branch(epoch, dict.fromkeys(members, ""), (state.member(epoch),), has_leader, has_majority, **more)
+
+
+def given_up(state, epoch):
+    return Fork(state.in_epoch(epoch), "host:/disk/metadata", has_member=True, is_given_up=True)
+
+
+@frozen
+class Case:
+    changes: frozenset
+    branch: Branch
+
+
+@cache
+def cases():
+    """Every branch of the scope.  The owner has chosen none of them."""
+    scope = product(STATES, (0, 1, 2), (THREE, OTHER_THREE, ONE), (LED, ELECTING, MINORITY))
+    return [Case(state.changes, branch(state, *rest)) for state, *rest in scope]
+
+
+@cache
+def pairs():
+    """Each with the choice of a machine that has served the first."""
+    possible = (pair for pair in permutations(cases(), 2) if can_coexist(pair[0].branch, pair[1].branch))
+    return [(one, other, choose(one.branch, other.branch, one.branch.epoch)) for one, other in possible]
+
+
+def can_coexist(one, other):
+    """The same members have only one majority."""
+    return not (one.can_serve and other.can_serve and (one.epoch, one.members) == (other.epoch, other.members))
+
+
+def has_our_members(ours, theirs):
+    is_elected = theirs.has_leader and not ours.has_leader
+    return is_elected and ours.epoch == theirs.epoch and ours.members == theirs.members
+
+
+class SearchTests(SynchronousTestCase):
+    def test_no_change_is_left_behind(self):
+        """A machine leaves what it has served only for a branch that contains it, or that its own members elected."""
+        for ours, theirs, choice in pairs():
+            if choice.follows and not has_our_members(ours.branch, theirs.branch):
+                self.assertLessEqual(ours.changes, theirs.changes, (ours, theirs, choice))
+
+    def test_no_memory_is_needed_against_a_leader(self):
+        """A reinstalled machine does not follow a leader that lacks what its disks hold either."""
+        for ours, theirs, choice in pairs():
+            if theirs.branch.has_leader:
+                self.assertIs(choose(ours.branch, theirs.branch, None), choice)
+
+    def test_service_is_not_given_up(self):
+        """No machine leaves a leader for a branch that cannot elect one."""
+        for ours, theirs, choice in pairs():
+            self.assertFalse(choice.follows and ours.branch.has_leader and not theirs.branch.can_serve)
+
+    def test_nobody_is_asked_without_a_fork(self):
+        """If a branch with a leader contains one that cannot serve or has a leader too, the two become one."""
+        for ours, theirs, choice in pairs():
+            is_electing = ours.branch.has_majority and ours.changes == theirs.changes
+            if theirs.branch.has_leader and ours.changes <= theirs.changes and not is_electing:
+                comes_to_us = choose(theirs.branch, ours.branch, theirs.branch.epoch).follows
+                self.assertTrue(choice.follows or comes_to_us, (ours, theirs, choice))
+
+    def test_no_swap(self):
+        """Two machines that follow each other would leave both branches without members."""
+        for ours, theirs, choice in pairs():
+            if choice.follows:
+                self.assertFalse(choose(theirs.branch, ours.branch, theirs.branch.epoch).follows, (ours, theirs))
+
+    def test_no_circle(self):
+        """Three leaders that meet do not send their machines round and round."""
+        led = [case.branch for case in cases() if case.branch.has_leader]
+        follows = [{at for at, theirs in enumerate(led) if choose(ours, theirs, None).follows} for ours in led]
+        for first, seconds in enumerate(follows):
+            self.assertFalse(any(first in follows[third] for second in seconds for third in follows[second]))
+
+    def test_one_machine_comes_to_rest(self):
+        """Of two branches on its disks, it settles on the same one whichever it finds first."""
+        local = [case.branch for case in cases() if not case.branch.has_leader and case.branch.members.keys() == {"a"}]
+        for (one, other), last_served in product(permutations(local, 2), (None, 0, 1)):
+            if one.epoch != other.epoch:
+                self.assertIs(best_branch(one, [other], last_served), best_branch(other, [one], last_served))
+
+
+class RuleTests(SynchronousTestCase):
+    def test_every_choice(self):
+        """Each rule has a case, and so has each way in which it just fails to apply."""
+        position = Fork(LEFT.lineage.position(), "a-1", is_given_up=True)
+        kept_left, kept_right = LEFT.change("kept"), RIGHT.change("kept too")
+        table = [
+            # The owner.
+            (branch(LEFT), branch(RIGHT, 1, overruled=[0]), Choice.CHOSEN_BY_OWNER),
+            (branch(LEFT, 1, overruled=[0]), branch(FURTHER_LEFT), Choice.KEPT_BY_OWNER),
+            (branch(FURTHER_LEFT), branch(RIGHT, 1, given_up=(given_up(LEFT, 0),)), Choice.CHOSEN_BY_OWNER),
+            (branch(LEFT, 2), branch(RIGHT, 1, given_up=(given_up(LEFT, 0),)), Choice.LACKS_OUR_CHANGES),
+            (branch(LEFT), branch(COMMON, 1, given_up=(given_up(RIGHT, 0),)), Choice.LACKS_OUR_CHANGES),
+            # Any recovery gives up the positions that it finds, so only a choice within an epoch counts.
+            (branch(LEFT), branch(RIGHT, 1, given_up=(position,)), Choice.LACKS_OUR_CHANGES),
+            (branch(LEFT), branch(RIGHT, 0, ONE, given_up=(position,)), Choice.CHOSEN_BY_OWNER),
+            # A choice is changed by a recovery from the folder that was given up.
+            (branch(RIGHT, 1, given_up=(given_up(LEFT, 0),)), branch(LEFT, 2, overruled=[1]), Choice.CHOSEN_BY_OWNER),
+            # Each was kept.  Only a choice that knew of the other one counts.
+            (
+                branch(kept_left, 0, given_up=(given_up(RIGHT, 1),)),
+                branch(kept_right, 1, given_up=(given_up(LEFT, 0),)),
+                Choice.LACKS_OUR_CHANGES,
+            ),
+            (
+                branch(kept_left, 0, given_up=(given_up(RIGHT, 1),)),
+                branch(kept_right, 1, given_up=(given_up(kept_left, 0),)),
+                Choice.CHOSEN_BY_OWNER,
+            ),
+            # Members that were put back.
+            (branch(LEFT, condition=MINORITY), branch(RIGHT), Choice.ELECTED_BY_OUR_MEMBERS),
+            (
+                branch(LEFT, condition=MINORITY),
+                branch(RIGHT, 0, OTHER_THREE, followers=frozenset("ab")),
+                Choice.ELECTED_BY_OUR_MEMBERS,
+            ),
+            (
+                branch(LEFT, condition=MINORITY),
+                branch(RIGHT, 0, OTHER_THREE, followers=frozenset("ad")),
+                Choice.LACKS_OUR_CHANGES,
+            ),
+            # Containment.
+            (branch(LEFT), branch(FURTHER_LEFT, 1, ONE), Choice.AHEAD),
+            (branch(LEFT), branch(FURTHER_LEFT, 1, condition=MINORITY), Choice.CANNOT_SERVE),
+            (branch(LEFT, condition=MINORITY), branch(LEFT, 1), Choice.ONLY_ONE_WITH_LEADER),
+            (branch(LEFT, condition=ELECTING), branch(LEFT, 1), Choice.NO_BETTER),
+            (branch(LEFT, 1), branch(LEFT, 0), Choice.OLDER_EQUAL),
+        ]
+        at_start = [
+            (branch(LEFT, 1, condition=ELECTING), branch(RIGHT, 7, condition=MINORITY), Choice.LAST_SERVED),
+            (branch(LEFT, 2, condition=MINORITY), branch(RIGHT, 1, condition=ELECTING), Choice.BEST_AT_START),
+            (branch(LEFT, 1, condition=MINORITY), branch(COMMON, 7, condition=ELECTING), Choice.LACKS_OUR_CHANGES),
+            (Branch(1, {}), Branch(2, {}), Choice.BEST_AT_START),
+        ]
+        for ours, theirs, expected in (*table, *at_start):
+            self.assertIs(choose(ours, theirs, last_served=7), expected, (ours, theirs))
+        self.assertEqual({expected for _, _, expected in (*table, *at_start)}, set(Choice))
+
+    def test_end_of_the_log(self):
+        """After a power cut no member may know that its last entry was committed, and still it may have been."""
+        ours = evolve(branch(COMMON, condition=MINORITY), lineages=(MemberLineage(COMMON.lineage, LEFT.lineage),))
+        self.assertIs(choose(ours, branch(RIGHT, 1, ONE), 0), Choice.LACKS_OUR_CHANGES)
+        self.assertIs(choose(ours, branch(RIGHT, 1, ONE, ELECTING), 0), Choice.NO_BETTER)

@@ -1,0 +1,70 @@
+"""Which of the leaders that answer is a machine's own (S85, S86)."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.protocol.messages import LineageReport, MetaMember
+from dfs.serve.branches import Branch
+from dfs.serve.leaders import Observation, decide
+from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT
+
+MEMBERS = {name: f"{name}:7001" for name in "abc"}
+
+
+def report(name, state, members="abc", epoch=0, leads=False, **more):
+    """A member's address is that of the first letter of its name."""
+    listed = tuple(MetaMember(each, f"{each[0]}:7001") for each in members)
+    lineage = state.in_epoch(epoch)
+    return LineageReport(name, lineage.term, lineage, 0 if leads else None, members=listed, **more)
+
+
+def on_c(state, *reports, **more):
+    """The decision of the machine of the member c, whose folder has this state.  It remembers nothing."""
+    local = Branch(0, MEMBERS, (state.member(),))
+    by_address = {f"{each.node[0]}:7001": each for each in reports}
+    return decide(Observation(local, (), {"c": state.lineage}, by_address, **more))
+
+
+class DecideTests(SynchronousTestCase):
+    def test_ordinary_leader(self):
+        """A deposed leader that does not know it yet is neither followed nor foreign."""
+        leader = report("a", FURTHER_LEFT, leads=True)
+        decision = on_c(COMMON, report("b", LEFT, leads=True), leader)
+        self.assertEqual((decision.leader, decision.is_new, decision.foreign), (leader, False, frozenset()))
+
+    def test_recovery_that_has_everything(self):
+        """The machine follows it."""
+        decision = on_c(LEFT, report("a2", FURTHER_LEFT, ["a2"], epoch=5, leads=True))
+        self.assertEqual((decision.is_new, decision.branch.epoch, decision.leader.node), (True, 5, "a2"))
+
+    def test_recovery_that_lacks_a_change(self):
+        """The machine stays, although it has no leader, and keeps its servers from that address."""
+        decision = on_c(LEFT, report("a2", RIGHT, ["a2"], epoch=5, leads=True))
+        self.assertEqual((decision.is_new, decision.leader, decision.foreign), (False, None, {"a:7001"}))
+
+    def test_change_that_only_another_machine_has(self):
+        """It counts too, or this member would take the majority from the one that has it."""
+        recovered = report("a2", COMMON.run(9), ["a2"], epoch=5, leads=True)
+        self.assertTrue(on_c(COMMON, recovered, is_overdue=True).is_new)
+        self.assertFalse(on_c(COMMON, recovered, report("b", LEFT), report("c", COMMON), is_overdue=True).is_new)
+
+    def test_founder_that_was_put_back(self):
+        """It leads under our epoch and name.  Our member's folder shows that it is foreign, also without a memory."""
+        decision = on_c(LEFT, report("a", RIGHT, ["a"], leads=True))
+        self.assertEqual((decision.leader, decision.dismissed, decision.foreign), (None, frozenset(), {"a:7001"}))
+
+    def test_majority_that_was_put_back(self):
+        """It has elected the leader, so the member here is stopped and set aside."""
+        leader = report("a", RIGHT, leads=True)
+        decision = on_c(LEFT, leader, report("b", RIGHT), report("c", LEFT), last_position=LEFT.lineage.position())
+        self.assertEqual((decision.leader, decision.dismissed), (leader, {"c"}))
+
+    def test_two_leaders_of_one_epoch(self):
+        """The one that the member here follows is ours, although the other has the higher term."""
+        ours, theirs = report("b", LEFT, leads=True), report("a", RIGHT.run(8), ["a"], leads=True)
+        decision = on_c(COMMON, theirs, ours, report("c", LEFT))
+        self.assertEqual((decision.leader, list(decision.foreign_leaders.values())), (ours, [theirs]))
+
+    def test_leads(self):
+        """A foreign member names the others of its branch, and any member passes on who has asked it."""
+        decision = on_c(LEFT, report("a2", RIGHT, ["a2", "x"], epoch=5), report("b", LEFT, rivals=("y:7001",)))
+        self.assertEqual(set(decision.to_ask), {"a:7001", "x:7001", "y:7001"})

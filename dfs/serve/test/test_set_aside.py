@@ -1,0 +1,54 @@
+"""What becomes of a member's folder that is set aside (S85)."""
+
+from itertools import product
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.erasing.gate import try_permit
+from dfs.metaserver.lineage_file import NOTHING, MemberLineage
+from dfs.protocol.messages import Fork, LineageReport
+from dfs.raft.membership import Configuration
+from dfs.raft.survivor import LogEnd
+from dfs.serve.set_aside import Standing, folder_proof, standing_of
+from dfs.serve.test.histories import COMMON, LEFT, RIGHT, STATES
+
+
+def leader(state, *forks):
+    return LineageReport("a", 1, state.lineage, 0, forks)
+
+
+class StandingTests(SynchronousTestCase):
+    def test_search(self):
+        """It is deleted exactly if its member was removed and its whole log is served.  Else the owner hears of it."""
+        for served, own, is_removed, is_damaged in product(STATES, STATES, (False, True), (False, True)):
+            member = MemberLineage(COMMON.lineage, own.lineage, None, is_damaged, is_removed)
+            is_contained = own.changes <= served.changes and not is_damaged
+            is_deleted = try_permit(folder_proof(member, leader(served))) is not None
+            self.assertEqual(is_deleted, is_contained and is_removed)
+
+            harmless = Standing.REMOVED if is_removed else Standing.SUPERSEDED
+            self.assertIs(standing_of(member, leader(served)), harmless if is_contained else Standing.DOUBTFUL)
+
+    def test_other_branch(self):
+        """It is the fork while that is open, and a problem of its own once the owner has chosen against it."""
+        given_up = Fork(LEFT.lineage, "a:/1/metadata", has_member=True, is_given_up=True)
+        standings = [standing_of(LEFT.member(), served) for served in (leader(RIGHT), leader(RIGHT, given_up))]
+        self.assertEqual(standings, [Standing.FORKED, Standing.DOUBTFUL])
+
+    def test_end_of_the_log(self):
+        """An entry that is not known to be committed opens a fork, if a recovery may have gone on without it."""
+        before = COMMON.run(3)
+        for voters, served, epoch, expected in (
+            ("abc", before.run(9), 0, Standing.DOUBTFUL),
+            ("abc", before.run(9), 1, Standing.FORKED),
+            ("ab", before.run(9), 1, Standing.DOUBTFUL),
+            ("ab", RIGHT, 1, Standing.FORKED),
+        ):
+            member = MemberLineage(before.lineage, LEFT.lineage, LogEnd(2, 9, Configuration(tuple(voters)), 0))
+            self.assertIs(standing_of(member, LineageReport("a", 1, served.in_epoch(epoch), 0)), expected)
+
+    def test_empty_or_unknown(self):
+        """A member that has received nothing goes, unless a fork is open.  One that cannot be read never does."""
+        forked = leader(LEFT, Fork(RIGHT.lineage, ""))
+        cases = (NOTHING, leader(LEFT)), (NOTHING, forked), (None, leader(LEFT))
+        self.assertEqual([try_permit(folder_proof(*case)) is not None for case in cases], [True, False, False])

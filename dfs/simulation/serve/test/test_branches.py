@@ -1,0 +1,183 @@
+"""Two branches that both have changes, on different machines; and the folders of former members (S85, S86)."""
+
+import re
+
+from twisted.internet.defer import CancelledError, Deferred
+
+from dfs.client.errors import DFSError
+from dfs.protocol.messages import ProblemKind
+from dfs.serve.branch_search import SEARCH_INTERVAL
+from dfs.serve.contents import SET_ASIDE
+from dfs.serve.members import VOTERS
+from dfs.simulation.cluster.disk_view import clone
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.serve.owner import record_of
+from dfs.simulation.serve.test.test_forks import ForkCase
+from dfs.simulation.serve.test.test_recovery import ONE, TWO
+
+
+class BranchCase(ForkCase):
+    def at(self, machine, work):
+        """With the login of this machine."""
+
+        async def asking():
+            async with self.owner.client(machine) as client:
+                return await work(client)
+
+        return self.do(asking())
+
+    def names_at(self, machine):
+        async def listing(client):
+            return [info.name async for info in client.list("")]
+
+        return self.at(machine, listing)
+
+    def forks_at(self, machine):
+        return [each for each in self.do(self.owner.health(machine)).problems if each.kind is ProblemKind.FORKED]
+
+    def type_advice(self, machine, step, on):
+        """Type the command of this step of the fork's advice, as the machine's status prints it."""
+        (fork,) = self.forks_at(machine)
+        (command,) = fork.advice[step].commands
+        self.do(self.owner.recover(on, command[command.index("--from") + 1]))
+        self.wait()
+
+    def assert_one_branch(self, machines):
+        self.assertEqual(len({(each.state.config.epoch, *each.state.config.members) for each in machines}), 1)
+        self.assertEqual(self.forks_at(machines[0]), [])
+
+
+class RecoveredElsewhereTests(BranchCase):
+    def recovered_on_the_third(self):
+        """Only the first two machines have a rename, and they are off.  Only the third has files/03."""
+        *self.old, self.third = (self.machine(1) for _ in range(VOTERS))
+        self.third.cut_power()
+        self.wait(DEAD_AFTER / 2)
+        self.name = self.renamed(self.old[0])
+        self.wait(2.0)
+        for each in self.old:
+            each.cut_power()
+        self.recover(self.third)
+        self.assertTrue(self.do(self.owner.store(self.third, b"recovered")))
+
+    def test_both_go_on(self):
+        """Each shows the fork, and no client strays to the other.  Keeping one adds the files of the other (S86)."""
+        self.recovered_on_the_third()
+        for each in self.old:
+            each.start()
+        self.wait()
+        self.assertEqual([self.names_at(each)[0] for each in (*self.old, self.third)], [self.name] * 2 + ["files/00"])
+        self.assertEqual([len(self.forks_at(each)) for each in (self.old[0], self.third)], [1, 1])
+
+        leading = next(each for each in self.old if f"on {each.name}" in self.forks_at(each)[0].advice[0].text)
+        self.type_advice(self.old[0], 0, on=leading)
+        self.assert_one_branch([*self.old, self.third])
+        self.assertEqual(self.names_at(self.third)[0], self.name)
+        self.assertEqual(self.at(self.old[0], lambda client: client.read("files/03")), b"recovered")
+
+    def first_returns_alone(self):
+        self.recovered_on_the_third()
+        first = self.old[0]
+        first.system.memory.clear()  # so only its log has the rename
+        first.start()
+        self.wait(4 * DEAD_AFTER)
+        self.assertEqual((first.state.config.epoch, self.do(self.owner.health(first))), (0, None))
+        self.assertIn(f"has forked: {self.third.host.ip} serves a state that lacks changes", first.told[-1])
+        return first
+
+    def test_minority_waits_until_the_recovery_is_kept(self):
+        """It follows then, and its member's folder stays (S86)."""
+        first = self.first_returns_alone()
+        self.type_advice(self.third, 0, on=self.third)
+        self.assert_one_branch([self.third, first])
+        self.assertEqual((self.names_at(first)[0], self.kept(first)), ("files/00", [ONE]))
+
+    def test_minority_is_chosen(self):
+        """The command in its log is enough: the recovery follows, and its file is added (S86)."""
+        first = self.first_returns_alone()
+        self.do(self.owner.recover(first, re.findall(r"--from (\S+)", first.told[-1])[0]))
+        self.wait()
+        self.assert_one_branch([first, self.third])
+        self.assertEqual(self.names_at(self.third)[0], self.name)
+        self.assertIn("files/03", self.names_at(self.third))
+
+
+class StandInTests(BranchCase):
+    def test_whole_cluster_returns(self):
+        """A stand-in has served an old clone meanwhile.  The choice reaches it also after all have restarted (S86)."""
+        nas, attic = self.machine(1), self.machine(1)
+        spare = ServedMachine(self.world, "spare")
+        self.addCleanup(spare.cut_power)
+        spare.plug(ONE)
+        clone(nas.drives[ONE].files, spare.drives[ONE].files, ROOT)
+        name = self.renamed(nas)
+        self.wait(2.0)
+        for each in nas, attic:
+            each.cut_power()
+        spare.start(recover=True)
+        self.wait(6 * DEAD_AFTER)
+        self.assertTrue(self.do(self.owner.store(spare, b"meanwhile")))
+
+        for each in attic, nas:  # one is back long before the other
+            each.start()
+            self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.assertEqual([self.names_at(each)[0] for each in (nas, attic, spare)], [name, name, "files/00"])
+        self.assertEqual([len(self.forks_at(each)) for each in (attic, spare)], [1, 1])
+        self.assertEqual(self.forks_at(attic)[0].advice[1].commands[0][-2:], (f"{ONE}/metadata", ONE))
+
+        for each in nas, attic, spare:
+            each.start()
+        self.wait()
+        self.do(self.owner.recover(nas, f"{ONE}/metadata"))
+        self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.assertEqual((spare.state.config.epoch, self.names_at(spare)[0]), (0, name))
+
+
+class FormerMemberTests(BranchCase):
+    def folders(self, nas):
+        return [path for path, drive in nas.drives.items() if drive.files.exists(f"{ROOT}/{SET_ASIDE}")]
+
+    def test_member_that_moves(self):
+        """It applies its own removal, so its folder is deleted (S85)."""
+        nas = self.machine(3)
+        self.machine(1)
+        self.wait()
+        self.assertEqual(sum(bool(record_of(drive).member) for drive in nas.drives.values()), 2)
+        self.assertEqual(self.folders(nas), [])
+
+    def test_member_that_was_away(self):
+        """It was replaced meanwhile.  Its folder stays, and status gives its size but calls it no problem (S85)."""
+        nas = self.machine(4)
+        self.wait()
+        path = next(path for path, drive in nas.drives.items() if record_of(drive).member)
+        nas.pull(path)
+        self.wait(4 * DEAD_AFTER)
+        nas.mount(path)
+        self.wait()
+        health = self.do(self.owner.health())
+        self.assertEqual((self.folders(nas), health.problems), ([path], ()))
+        self.assertRegex(health.advice[-1].text, rf"delete {path}/{SET_ASIDE} \([1-9][\d.]* [KM]iB\)")
+
+    def test_one_of_two_fails_during_a_change(self):
+        """Only its log has that entry, so the change was never acknowledged, and no fork opens (S69)."""
+        nas = self.machine(2)
+        leader = self.ask(lambda client: client.membership.members()).leader
+        leading, other = sorted((ONE, TWO), key=lambda path: record_of(nas.drives[path]).member != leader)
+        hosts = [self.world.hosts[f"{nas.name} {record_of(nas.drives[path]).member}"] for path in (leading, other)]
+
+        async def rename_without_the_other(client):
+            await client.stat("files/00")
+            self.world.network.partition(hosts[0].ip, hosts[1].ip)
+            renaming = Deferred.fromCoroutine(client.rename("files/00", "files/renamed"))
+            await self.owner.sleep(0.5)
+            nas.pull(leading)
+            renaming.addErrback(lambda failure: failure.trap(CancelledError, DFSError)).cancel()
+
+        self.ask(rename_without_the_other)
+        self.assertTrue(nas.drives[leading].holds("metadata", [b"files/renamed"]))
+        self.wait()
+        nas.mount(leading)
+        self.wait()
+        self.assertEqual((self.names(), self.forks()), (["files/00"], []))
