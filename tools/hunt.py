@@ -2,6 +2,7 @@
 
     python tools/hunt.py [--family core] [--only NAME] [--seeds 2000]
     python tools/hunt.py --family system [--only NAME[,NAME...]] [--seeds 60] [--resume]
+    python tools/hunt.py --family serve [--only NAME[,NAME...]] [--seeds 1000] [--resume]
 
 `make planted` proves that the test named by a patch goes red.  This tells more: every layer that tries the core, or
 the whole cluster, is let loose on the patched copy, whether or not it is the one named (of the system: up to the first
@@ -21,11 +22,13 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
+from typing import Any
 
 from planted import Plant, copy_tree, read_plants
-from trials import BUILD, execute, run_tests
+from trials import BUILD, ROOT, execute, run_tests
 
 TIMEOUT = 600.0  # seconds, one layer
+BATCH = 10  # seeds of `dfs serve` in one process
 
 
 def by_test(name: str) -> Callable[[Path, int], str]:
@@ -78,6 +81,26 @@ def by_simulator(what: str, runs: Callable[[Path, int], Iterable[Sequence[str]]]
     return search
 
 
+def by_fresh_seeds(tree: Path, seeds: int) -> str:
+    """Seeds of `dfs serve` that follow from the commit, up to the first that fails only with the bug."""
+    first = int(
+        python(ROOT, "-c", "from dfs.simulation.runs.fresh import next_batch; print(next_batch('serve', 1).first)")
+    )
+    for start in range(first, first + seeds, BATCH):
+        end = min(start + BATCH, first + seeds) - 1
+        for found in violations_of_serve(tree, f"{start}..{end}"):
+            if not violations_of_serve(ROOT, str(found["seed"])):
+                short = found["violation"].splitlines()[0][:80].replace("|", "/")
+                return f"{found['seed'] - first + 1} seeds: {short}"
+    return "-"
+
+
+def violations_of_serve(tree: Path, seeds: str) -> list[dict[str, Any]]:
+    printed = python(tree, "-m", "dfs.cli.main", "sim", "--json", "--focus", "serve", "--seeds", seeds)
+    violations: list[dict[str, Any]] = json.loads(printed)["violations"]
+    return violations
+
+
 def python(tree: Path, *arguments: str) -> str:
     """What a Python command prints that runs in the tree."""
     return subprocess.run(
@@ -109,16 +132,20 @@ SYSTEM: Layers = {
     "swarm": by_simulator("seeds", all_seeds),
     "scenarios": by_simulator("scenarios", all_scenarios),
 }
+SERVE: Layers = {"fresh seeds": by_fresh_seeds}
 OWN = "its own test"
-FAMILIES: dict[str, tuple[Layers, int]] = {"core": (CORE, 2000), "system": (SYSTEM, 60)}
+FAMILIES: dict[str, tuple[Layers, int]] = {"core": (CORE, 2000), "system": (SYSTEM, 60), "serve": (SERVE, 1000)}
 """Of each family: which layers, how many seeds."""
 
 
 def in_family(plant: Plant, family: str) -> bool:
-    """The core's patches are named for it; those of the system that can be seen from outside say so in a header."""
+    """The core's patches are named for it; those of `dfs serve` lie in its folder.  Others that a family can see
+    from outside say so in a header."""
     if family == "core":
         return plant.name.startswith(("core-", "consensus-"))
-    return "# hunt: system\n" in plant.path.read_text(encoding="utf-8")
+    if family == "serve" and plant.path.parent.name == "serve":
+        return True
+    return f"# hunt: {family}\n" in plant.path.read_text(encoding="utf-8")
 
 
 def hunt(plant: Plant, scratch: Path, seeds: int, layers: Layers, every: bool) -> list[str]:

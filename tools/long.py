@@ -107,11 +107,14 @@ def features(options: argparse.Namespace) -> Count:
 
 
 def serve(options: argparse.Namespace) -> Count:
-    """Fresh seeds of `dfs serve`."""
+    """Fresh seeds of `dfs serve`.  Each reason to erase or to choose that none of them reaches is a failure too."""
     seeds = ["--fresh", str(options.seeds), "--focus", "serve"]
     status, text = run("serve", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
-    failed = len({each["seed"] for each in document(text).get("violations", [])}) or int(status != 0)
-    return options.seeds - failed, failed, f"{options.seeds} fresh seeds of `dfs serve`"
+    found = document(text)
+    failed = len({each["seed"] for each in found.get("violations", [])}) or int(status != 0)
+    unreached = [reason for reason, runs in found.get("decisions", {}).items() if not runs]
+    never = f", which never decided {', '.join(unreached)}" if unreached else ""
+    return options.seeds - failed, failed + len(unreached), f"{options.seeds} fresh seeds of `dfs serve`{never}"
 
 
 def disks(options: argparse.Namespace) -> Count:
@@ -127,9 +130,9 @@ def disks(options: argparse.Namespace) -> Count:
 
 
 def hunt(options: argparse.Namespace) -> Count:
-    """Each planted bug of the core, and those of the system that can be seen from outside, blind."""
+    """Each planted bug of the core and of `dfs serve`, and those of the system that show outside, blind."""
     found, failed = 0, 0
-    for family in ("core", "system"):
+    for family in ("core", "system", "serve"):
         status, text = run(f"hunt-{family}", "tools/hunt.py", "--family", family)
         rows = [line.split("|")[1:-1] for line in text.splitlines() if line.startswith("| ")][1:]
         missed = sum(not any(cell.strip(" -") for cell in row[1:]) for row in rows)

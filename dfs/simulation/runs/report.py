@@ -32,6 +32,7 @@ class Totals:
         self._events = 0
         self._faults: Counter[str] = Counter()
         self._operations: Counter[str] = Counter()
+        self._decisions: Counter[str] = Counter()
         self._violations: list[dict[str, Any]] = []
         self._traces = hashlib.sha256()
         self._last_trace = ""
@@ -44,6 +45,7 @@ class Totals:
         self._events += result.events
         self._faults.update(result.faults)
         self._operations.update(result.operations)
+        self._decisions.update({reason: int(count > 0) for reason, count in result.decisions.items()})
         self._traces.update(result.trace.encode())
         self._last_trace = result.trace
         self.violated += len(result.violations)
@@ -55,6 +57,8 @@ class Totals:
     def document(self, wall_seconds: float | None = None) -> dict[str, Any]:
         """As ``--json`` prints it; ``trace`` is that of the only run, or a hash over the traces in order.
 
+        ``decisions`` tells in how many runs the product gave each reason, where the runs count that.
+
         :param wall_seconds: from the first run's begin to the last one's end, where several ran at once.
         """
         wall = self._wall_seconds if wall_seconds is None else wall_seconds
@@ -65,6 +69,7 @@ class Totals:
             "events": self._events,
             "faults": dict(sorted(self._faults.items())),
             "operations": dict(sorted(self._operations.items())),
+            **({"decisions": dict(sorted(self._decisions.items()))} if self._decisions else {}),
             "violations": self._violations,
             "trace": self._last_trace if self._runs == 1 else self._traces.hexdigest(),
         }
@@ -74,7 +79,9 @@ class Totals:
         total = self.document(wall_seconds)
         virtual, wall = total["virtual_seconds"], total["wall_seconds"]
         faults = ", ".join(f"{kind} {count}" for kind, count in total["faults"].items())
+        unreached = [reason for reason, runs in total.get("decisions", {}).items() if not runs]
         return [
+            *([f"never decided: {', '.join(unreached)}"] if unreached else []),
             f"faults: {faults or 'none'}",
             f"{total['seeds']} runs: {virtual / 3600:.2f} virtual hours in {wall:.1f} s "
             f"({virtual / max(wall, 0.001):.0f} times faster than real time), {total['events']} events, "

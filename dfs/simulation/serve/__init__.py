@@ -15,5 +15,6 @@
     images     what can bring the past back
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
+    decisions  counts the reasons for which the product erases or chooses
     hunt       runs the steps of a seed, and checks the end
 """

@@ -225,10 +225,7 @@ async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice)
 async def _recover_when_told(owner: Owner, machine: ServedMachine) -> None:
     end = owner.world.clock.now + RECOVERY_IS_OFFERED
     while owner.world.clock.now < end:
-        if await owner.is_told_to_recover(machine):
-            await owner.recover(machine)
-            return
-        if await owner.health(machine):
+        if await owner.recover_if_told(machine) or await owner.health(machine):
             return
         await owner.sleep(3.0)
 

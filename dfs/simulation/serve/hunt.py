@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.logger import LogEvent
 
@@ -17,7 +18,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve import events, images
+from dfs.simulation.serve import decisions, events, images
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import is_shut_out
@@ -217,7 +218,7 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
     began = time.perf_counter()
     world = World(seed, write_trace)
     timeouts = []
-    with LogCheck(world) as logs:
+    with LogCheck(world) as logs, decisions.counting() as counts:
         hunt = Hunt(world, keep)
         logs.observe = hunt.observe
         try:
@@ -226,4 +227,4 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
             timeouts.append(f"TimedOut: {error}")
     defects = [each.getTraceback() for machine in hunt.owner.all_machines for each in machine.defects]
     violations = [*hunt.violations, *timeouts, *logs.failures, *defects]
-    return result_of(world, began, hunt.events, hunt.operations, violations)
+    return evolve(result_of(world, began, hunt.events, hunt.operations, violations), decisions=dict(counts))

@@ -49,6 +49,10 @@ OUTCOMES = (
 )  # fmt: skip
 """How the last sentence of a recovery begins."""
 
+OUTAGES = ("nothing is served", "the cluster answers again")
+"""How the lines of the log begin that tell whether there is a leader."""
+
+RECOVER_COMMAND = re.compile(r"dfs serve --recover(?: --from (\S+))?")
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
@@ -392,18 +396,23 @@ class Owner:
             lacking = {change for change in offered if not change.is_shown_by(state)}
         self.ledger.given_up |= dict.fromkeys(lacking, command)
 
-    async def is_told_to_recover(self, machine: ServedMachine) -> bool:
-        """Whether the machine has no leader, and status or its log prints `dfs serve --recover`."""
-        if machine.state is None:
+    async def recover_if_told(self, machine: ServedMachine) -> bool:
+        """Type the `dfs serve --recover` that the log or status prints on a machine without a leader.  Returns whether
+        there was one."""
+        status = await self.status(machine) if machine.state and machine.state.in_use() else None
+        if machine.state is None or (status is not None and status.is_serving):
             return False
-        status = await self.status(machine) if machine.state.in_use() else None
-        if status is not None and status.is_serving:
-            return False
+
+        outages = [line for line in machine.log if line.startswith(OUTAGES)]
+        if outages and (command := RECOVER_COMMAND.search(outages[-1])):
+            await self.recover(machine, command[1] or "")
+            return True
         steps = [step for problem in status.problems for step in problem.advice] if status else []
         for step in steps:
             if any("--recover" in command for command in step.commands) and self._named_in(step.text) is machine:
+                await self.recover(machine)
                 return True
-        return any("dfs serve --recover" in line for line in machine.log)
+        return False
 
     def _named_in(self, text: str) -> ServedMachine | None:
         """The machine on which a step is to be taken."""
@@ -437,12 +446,15 @@ class Owner:
         return False
 
     async def rebuild(self) -> None:
-        """`dfs rebuild`.  Raises DFSError."""
+        """`dfs rebuild`.  Status warns that it may bring deleted files back.  Raises DFSError."""
         self.world.note("the owner rebuilds")
         self.served.forget_all()
         state = next(machine.state for machine in self.machines if machine.state)
         async with self.client() as client:
             nodes = await client.operator.nodes()
+            before = await self.served_state(client)
+        deletes = [each for each in self.ledger.changes if each.kind is Kind.DELETE and each.is_shown_by(before)]
+        self.ledger.given_up |= dict.fromkeys(deletes, "dfs rebuild")
         addresses = tuple(node.address for node in nodes if node.state not in (NodeState.DEAD, NodeState.SUSPECT))
         settings = Settings(state.key, state.addresses, addresses, False, True, CLIENT_TIMEOUT)
         await Rebuild(self._host.runtime, settings, lambda finding: None).run()

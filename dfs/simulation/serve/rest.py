@@ -41,7 +41,7 @@ class Unrest(enum.Enum):
 
     NO_LEADER = "a machine has no leader"
     FORKED = "a fork is open"
-    TWINS = "a disk is there twice"
+    CLONES = "a disk is there twice"
     UNKNOWN = "some replicas are unknown"
 
 
@@ -82,8 +82,8 @@ class Rest:
             elif unrest is Unrest.FORKED:
                 await self._choose(other_side)
                 other_side = has_rebuilt = False
-            elif unrest is Unrest.TWINS:
-                await self._unplug_twins()
+            elif unrest is Unrest.CLONES:
+                await self._unplug_clones()
             elif unrest is Unrest.UNKNOWN and has_rebuilt:
                 return
             elif unrest is Unrest.UNKNOWN:
@@ -102,11 +102,9 @@ class Rest:
         if not owner.may_need_recovery:
             raise AssertionError("every disk is back, but there is no leader")
         for machine in owner.machines:
-            if await owner.is_told_to_recover(machine):
-                refusals = len(machine.refusals)
-                await owner.recover(machine)
-                if len(machine.refusals) == refusals:
-                    return
+            refusals = len(machine.refusals)
+            if await owner.recover_if_told(machine) and len(machine.refusals) == refusals:
+                return
 
     async def _choose(self, other_side: bool) -> None:
         """The pause lets the product do what it must not do while a fork is open."""
@@ -117,18 +115,18 @@ class Rest:
             if await self._owner.choose(other_side, machine):
                 return
 
-    async def _unplug_twins(self) -> None:
-        """What only a twin holds may go with it if the owner has chosen against it.  Status warns of that."""
+    async def _unplug_clones(self) -> None:
+        """What only a clone holds may go with it if the owner has chosen against it.  Status warns of that."""
         owner = self._owner
         await owner.sleep(DEAD_AFTER)
-        if await self._unrest() is not Unrest.TWINS:
+        if await self._unrest() is not Unrest.CLONES:
             return
         for machine in owner.machines:
-            if paths := _unused_twins(machine):
+            if paths := _unused_clones(machine):
                 machine.kill()
                 owner.ledger.audit()
                 for path in paths:
-                    owner.world.note(f"unplug the twin {machine.name}:{path}")
+                    owner.world.note(f"unplug the clone {machine.name}:{path}")
                     machine.detach(path)
                 if owner.has_chosen:
                     owner.ledger.excuse("the owner has chosen against a copy of a disk")
@@ -159,8 +157,8 @@ class Rest:
             return Unrest.FORKED
         if not all(self._health.values()):
             return Unrest.NO_LEADER
-        if any(map(_unused_twins, owner.machines)):
-            return Unrest.TWINS
+        if any(map(_unused_clones, owner.machines)):
+            return Unrest.CLONES
         if self._showing(ProblemKind.UNKNOWN_REPLICAS) and owner.ledger.is_whole:
             return "replicas are unknown, although no drive was put back"
         try:
@@ -232,5 +230,5 @@ class Rest:
         return allowed
 
 
-def _unused_twins(machine: ServedMachine) -> list[str]:
-    return [twin.path for twin in machine.state.unused_clones()] if machine.state else []
+def _unused_clones(machine: ServedMachine) -> list[str]:
+    return [clone.path for clone in machine.state.unused_clones()] if machine.state else []

@@ -72,7 +72,10 @@ class Plan:
 
 @frozen
 class Result:
-    """The result of a run.  ``trace`` is the digest of everything that happened, ``schedule`` lists the faults."""
+    """The result of a run.  ``trace`` is the digest of everything that happened, ``schedule`` lists the faults.
+
+    :ivar decisions: how often the product gave each reason to erase or choose; empty where a run does not count them.
+    """
 
     seed: int
     trace: str
@@ -83,6 +86,7 @@ class Result:
     operations: dict[str, int]
     violations: tuple[str, ...]
     schedule: tuple[Decision, ...] = ()
+    decisions: dict[str, int] = field(factory=dict)
 
 
 def result_of(

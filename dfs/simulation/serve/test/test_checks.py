@@ -4,6 +4,7 @@ from attrs import evolve
 
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve.record import KEY_FILES
+from dfs.simulation.serve import decisions
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
 
@@ -83,3 +84,14 @@ class ServedTests(CheckCase):
         self.owner.served.observe(nas, older, [])
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
+
+
+class DecisionTests(CheckCase):
+    def test_counted(self):
+        """A recovery chooses a base, and the count shows why.  A reason that was not given is listed with 0."""
+        nas = self.machine(2)
+        nas.cut_power()
+        nas.pull(ONE)
+        with decisions.counting() as counts:
+            self.do(self.owner.recover(nas))
+        self.assertEqual((counts["base: PREFERRED"], counts["base: AHEAD"]), (1, 0))

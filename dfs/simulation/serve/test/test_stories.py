@@ -5,6 +5,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.local_cluster import METADATA
 from dfs.simulation.serve.drives import CAPACITY, ROOT
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 FOUR = "/mnt/4"
@@ -60,6 +61,29 @@ class StoryTests(ServeCase):
         nas.pull(ONE)
         self.wait()
         self.finish()
+
+    def test_former_leader_is_elected_by_a_restored_member(self):
+        """It was cut off meanwhile.  What only the third machine has is kept, and no file id is issued twice."""
+        former, restored, third = (self.machine(1) for _ in range(3))
+        self.ask(lambda client: client.membership.transfer(record_of(third.drives[ONE]).member))
+        image = self.owner.take_image()
+        self.store()
+        self.cut_off(former)
+        self.assertTrue(self.do(self.owner.store(third, b"only on the third")))
+
+        self.cut_off(third)
+        self.owner.put_back(image, restored, [ONE], with_memory=True)
+        restored.start()
+        self.wait(5.0)
+        self.store()
+        self.finish()
+        self.assertEqual(self.hunt.operations["fork"], 1)
+
+    def cut_off(self, machine):
+        self.owner.switch.heal()
+        for other in self.owner.machines:
+            if other is not machine:
+                self.owner.switch.cut(machine.name, other.name)
 
     def test_full_disks_end_the_trash(self):
         """Status shows that for a day, and the cluster is at rest all the same."""
