@@ -8,10 +8,12 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import lineage
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.walks import first_unfinished
 from dfs.protocol.lineage import Lineage, parting
 from dfs.protocol.messages import Fork, ProblemKind
+
+MAX_MULTIPARTS = 256  # records that are read for the first id of a run
 
 
 async def begin_run(leader: Leader) -> None:
@@ -32,7 +34,15 @@ async def begin_run(leader: Leader) -> None:
 def _first_id(store: IKeyValueStore) -> int:
     """Tables that have issued no id may be those of a rebuild, and then the other side has ids of any size."""
     head = queries.head(store)
-    return first_unfinished(store) if head is not None and head.file_counter else 1
+    if head is None or not head.file_counter:
+        return 1
+
+    # The parts of a multipart upload count as unfinished too.  Their ids are above that of the upload.
+    page = schema.MULTIPARTS.page(store, MAX_MULTIPARTS)
+    multiparts: list[int] = [upload_id for upload_id, upload in page if upload.file is None]
+    if len(page) == MAX_MULTIPARTS:
+        multiparts.append(page[-1][0])
+    return min([first_unfinished(store), *multiparts])
 
 
 async def round(leader: Leader) -> bool:

@@ -549,7 +549,10 @@ class NodeRecord:
 
 @record
 class GarbageRecord:
-    """A file that ended; ``ended`` is the log index of the entry that ended it: the evidence of each deletion."""
+    """A file that ended; ``ended`` is the log index of the entry that ended it: the evidence of each deletion.
+
+    :ivar was_committed: False for an upload that never became a file, and for the parts of such a multipart upload.
+    """
 
     ended: U64
     ended_ms: U64  # cluster time

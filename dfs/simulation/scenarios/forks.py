@@ -12,6 +12,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import ClusterFull
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Fork, NodeChange
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import NodeState
@@ -106,11 +107,15 @@ async def witness_comes_late(keeps_garbage: bool, env: Environment) -> None:
     if keeps_garbage:
         env.world.clock.callLater(10.0, env.cluster.chunks["chunk-1"].kill)
     await put_back_unnoticed(env, image)
+    await show_witness(env, lost)
+    await end_fork(env)
+
+
+async def show_witness(env: Environment, lost: Lineage) -> None:
     await (await env.cluster.client().enter()).monitor.report_witness(Fork(lost, "a machine"))
     env.cluster.start()
     await env.until(lambda: not files_in_quarantine(env), 10.0, "the pieces are served again")
     await env.cluster.wait_ready()
-    await end_fork(env)
 
 
 async def lost_branch_returns(env: Environment) -> None:
@@ -122,6 +127,32 @@ async def lost_branch_returns(env: Environment) -> None:
     await env.cluster.wait_ready()
     await env.sleep(10.0)
     await env.check_readable()
+
+
+async def multipart_expires(keeps_served: bool, env: Environment) -> None:
+    """A multipart upload is open in a snapshot, is completed after it, and expires in the state that was put back.
+    Either branch has the file in the end."""
+    env.durability.stop()  # it watches one history of the metadata
+    multipart = (await env.client.enter()).multipart
+    upload = await multipart.begin("parts")
+    contents = [env.content(100_000) for _ in range(2)]
+    parts = [await multipart.upload_part(upload, number, each) for number, each in enumerate(contents, 1)]
+    image = env.cluster.take_image(env.cluster.meta)
+    await multipart.complete(upload, parts)
+    env.stored["parts"] = b"".join(contents)
+    await env.sleep(2.0)
+    lost = (await env.client.files.monitor.lineage()).lineage
+    newer = env.cluster.take_image(env.cluster.meta)
+    await put_back_unnoticed(env, image)
+
+    if keeps_served:
+        await show_witness(env, lost)
+        await end_fork(env)
+    else:
+        env.cluster.put_back(newer)
+        await env.cluster.wait_ready()
+        await env.sleep(10.0)
+        await env.check_readable()
 
 
 async def open_fork(env: Environment) -> None:
@@ -189,6 +220,8 @@ SCENARIOS = (
     Scenario("S85", "the witness comes late", partial(witness_comes_late, False), PLAIN),
     Scenario("S85", "it does so while a disk is away", partial(witness_comes_late, True), PLAIN),
     Scenario("S85", "the lost branch returns", lost_branch_returns, PLAIN),
+    Scenario("S85", "parts expire in the branch that is kept", partial(multipart_expires, True), PLAIN),
+    Scenario("S85", "parts expire in the other branch", partial(multipart_expires, False), PLAIN),
     Scenario("S85", "a fork holds all jobs", nothing_is_erased, FOUR),
     Scenario("S85", "the disks fill up in a fork", disks_fill_up, PLAIN),
 )

@@ -19,6 +19,7 @@ from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
+from dfs.protocol.limits import ERASING_LEVEL
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
 from dfs.protocol.messages.history import Cause
 from dfs.protocol.messages.multipart import MAX_PARTS
@@ -125,9 +126,20 @@ def end(state: Transaction, command: EndMultipart) -> Changed:
         return Changed(0)
     _close(state, upload_id, record)
     numbers = [number for _, number in state.keys(schema.PARTS, extents.MAX_ROWS, upload_id)]
+    is_unfinished = record.file is None and state.has_level(ERASING_LEVEL)
     for number in numbers:
+        part = state.part(upload_id, number)
         extents.drop_part(state, upload_id, number)
+        if is_unfinished and part is not None:
+            _note_unfinished(state, part.content)
     if len(numbers) < extents.MAX_ROWS:
         is_remembered = record.file is not None and not record.active_ms
         state.put_multipart(upload_id, evolve(record, active_ms=state.head.time_ms) if is_remembered else None)
     return Changed(len(numbers))
+
+
+def _note_unfinished(state: Transaction, content: int) -> None:
+    """If a part has just become garbage, mark it as that of an unfinished upload.  A history that was lost may have
+    completed the upload (dfs.metaserver.background.garbage)."""
+    if (ended := state.garbage(content)) is not None:
+        state.put_garbage(content, evolve(ended, was_committed=False))
