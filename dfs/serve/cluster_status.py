@@ -7,7 +7,7 @@ from attrs import frozen
 from dfs.client.admin.status import Look, best_view
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, MetaMember, ProblemKind, Status
-from dfs.raft.survivor import epoch_of
+from dfs.raft.survivor import EPOCH, epoch_of
 
 
 @frozen
@@ -38,6 +38,11 @@ class ClusterStatus:
     chunk_servers: tuple[ChunkServerInfo, ...] = ()
     gateways: frozenset[str] = frozenset()
     files: int = 0
+
+    @classmethod
+    def of_nobody(cls, epoch: int) -> ClusterStatus:
+        """For a branch of which no member has answered."""
+        return cls(leader=None, term=epoch * EPOCH, members=())
 
     @property
     def epoch(self) -> int:

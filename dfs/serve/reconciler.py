@@ -86,7 +86,7 @@ class Reconciler:
         self._dead_after = dead_after
         self._metadata = MetadataDisks(machine, runtime.reactor.seconds, dead_after, log)
         self._actor = Actor(machine, servers, self._metadata, log)
-        self._split_brain = SplitBrainSearch(machine, runtime)
+        self._split_brain = SplitBrainSearch(machine, runtime, self.branches.search.add_leads)
         self._backups = BackupSchedule(runtime, log)
 
         self._client: Client | None = None
@@ -113,7 +113,11 @@ class Reconciler:
         self._follow_peers()
         client = await self._connect()
         self.status = None
-        self.status = status = status_of(await client.monitor.look())
+        try:
+            self.status = status = status_of(await client.monitor.look())
+        except Unavailable:  # none of our members answers, but another branch may
+            await self.branches.meet(client, ClusterStatus.of_nobody(self._machine.config.epoch))
+            raise
         if status.leader is None:
             await self._ask_hinted_members()
 

@@ -1,12 +1,17 @@
-"""Finds a split brain: a machine that seems dead, but serves a state of the cluster by itself (doc/adr/lineage.md).
+"""Looks at the machines whose disks are all dead, in case one serves a state of the cluster by itself.
 
-It was put back to before it knew of the others, so it does not look for them.  It is only looked at, and is not told
-where our members are: this machine may be a laptop with an old disk, which must not disturb the real cluster.
+Such a machine has no address of ours: it was put back to before it knew of us, or both have recovered alone and were
+started again since.  It is only looked at, and is not told where our members are, because this machine may be a laptop
+with an old disk, which must not disturb the real cluster.  What it lists decides (doc/adr/lineage.md):
+
+- one of our disks on this host: it is a former partner, so the two branches meet as usual;
+- one of our disks on another host: we are its copy, and leave it alone;
+- none of our disks: that is a *split brain*, which only the owner can end.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from dfs.client.admin.status import ask
 from dfs.client.concurrency import gather
@@ -24,14 +29,17 @@ INTERVAL = 30.0
 
 
 class SplitBrainSearch:
-    def __init__(self, machine: Machine, runtime: Runtime) -> None:
+    """:param add_leads: takes the addresses of members on a former partner."""
+
+    def __init__(self, machine: Machine, runtime: Runtime, add_leads: Callable[[Iterable[str]], None]) -> None:
         self._machine = machine
         self._runtime = runtime
+        self._add_leads = add_leads
         self._found = ""
         self._next_search = 0.0
 
     async def find(self, nodes: Mapping[str, NodeInfo]) -> str:
-        """The host of such a machine, as in an address, or ""."""
+        """The host of a split brain, as in an address, or ""."""
         reactor = self._runtime.reactor
         living = {host_of(node.address) for node in nodes.values() if node.state is not NodeState.DEAD}
         dead = {host_of(node.address) for node in nodes.values()} - living - {self._machine.host}
@@ -39,17 +47,26 @@ class SplitBrainSearch:
 
         if hosts and reactor.seconds() >= self._next_search:
             self._next_search = reactor.seconds() + INTERVAL
-            addresses = [Address(host, port) for host in hosts for port in LIKELY_MEMBER_PORTS]
-            self._found = max(await gather(reactor, map(self._host_if_alone, addresses)))
+            await self._search([str(Address(host, port)) for host in hosts for port in LIKELY_MEMBER_PORTS])
         if self._found not in hosts:
             self._found = ""
         return f"[{self._found}]" if ":" in self._found else self._found
 
-    async def _host_if_alone(self, address: Address) -> str:
-        """A leader that lists one of our disks is not alone: we are its copy, or it will find us by itself."""
+    async def _search(self, addresses: Sequence[str]) -> None:
+        machine = self._machine
+        self._found = ""
+        views = await gather(self._runtime.reactor, map(self._ask, addresses))
+        for address, view in zip(addresses, views, strict=True):
+            if view is None:
+                continue
+            ours = [each for each in view.chunk_servers if each.name in machine.config.disks]
+            if any(host_of(each.address) == machine.host for each in ours):
+                self._add_leads([address])
+            elif not ours and view.node == view.leader:
+                self._found = host_of(address)
+
+    async def _ask(self, address: str) -> Status | None:
         try:
-            view = await ask(self._runtime, str(address), GetStatus(), Status, self._machine.login)
+            return await ask(self._runtime, address, GetStatus(), Status, self._machine.login)
         except DFSError:  # it is dead indeed
-            return ""
-        knows_us = any(each.name in self._machine.config.disks for each in view.chunk_servers)
-        return address.host if view.node == view.leader and not knows_us else ""
+            return None

@@ -103,6 +103,37 @@ class RecoveredElsewhereTests(BranchCase):
         self.assertEqual(self.names_at(self.third)[0], self.name)
         self.assertIn("files/03", self.names_at(self.third))
 
+    def test_machine_without_a_member(self):
+        """No member of its branch answers, and still it hears of the owner's choice (S86)."""
+        first, second, third, fourth = (self.machine(1) for _ in range(VOTERS + 1))
+        third.cut_power()
+        self.renamed(fourth)
+        self.wait(DEAD_AFTER / 2)
+        self.do(fourth.state.last_served.write())  # as it does once a minute
+        for each in first, second, fourth:
+            each.cut_power()
+        self.recover(third)
+        fourth.start()
+        self.wait()
+        self.assertEqual(fourth.state.config.epoch, 0)
+        self.do(self.owner.choose(False, third))
+        self.wait()
+        self.assert_one_branch([third, fourth])
+
+    def test_two_recoveries_and_two_restarts(self):
+        """Neither machine has an address of the other's member any more.  They find each other all the same (S86)."""
+        machines = [self.machine(1), self.machine(1)]
+        for each in machines:
+            each.cut_power()
+        for each in machines:
+            self.recover(each)
+            self.assertTrue(self.do(self.owner.store(each, b"alone")))
+            each.cut_power()
+        for each in machines:
+            each.start()
+        self.wait(6 * DEAD_AFTER)
+        self.assertEqual([len(self.forks_at(each)) for each in machines], [1, 1])
+
 
 class StandInTests(BranchCase):
     def test_whole_cluster_returns(self):
