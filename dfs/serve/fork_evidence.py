@@ -17,6 +17,7 @@ from dfs.client.errors import DFSError
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Done, Fork, LineageReport, ReportWitness
 from dfs.protocol.messages.forks import MAX_WHERE, with_witness
+from dfs.raft.survivor import EPOCH
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import local_branches
@@ -104,9 +105,13 @@ def _of_our_branch(machine: Machine, ours: Branch, theirs: Branch) -> Fork | Non
     furthest = max(missing, key=lambda lineage: (lineage.changes, lineage.index))
 
     # Under their epoch they may yet get our majority.  Our member's folder is then renamed, so it is not named.
-    is_lasting = ours.has_leader or ours.epoch != theirs.epoch
-    is_of_a_member = furthest.index > 0  # the position that the machine remembers has no index
+    if ours.epoch == theirs.epoch and not ours.has_leader:
+        return Fork(furthest.tail(), "")
+
+    # The term names our epoch, by which this machine recognizes the owner's choice.  A position has no term or index.
+    is_of_a_member = furthest.index > 0
+    furthest = evolve(furthest, term=max(furthest.term, ours.epoch * EPOCH))
     disks = [disk for disk, record in local_branches.our_members(machine) if record.member in ours.members]
-    if disks and is_lasting and is_of_a_member:
+    if disks and is_of_a_member:
         return _at(machine, disks[0], METADATA, furthest)
-    return Fork(furthest.tail(), "")
+    return Fork(furthest.tail(), machine.name, has_member=True)

@@ -22,7 +22,8 @@ class Fork:
     """A state with changes that the cluster lacks.  While one is open, the cluster erases nothing.
 
     :ivar where: its witness: HOST:PATH, or the name of a server; "" for the memory of a machine.
-    :ivar has_member: that is a member's folder, from which the cluster could go on.  Other witnesses have a position.
+    :ivar has_member: the witness speaks for a branch with members, from which the cluster could go on.  Other witnesses
+        have only a position.
     :ivar is_given_up: the owner has chosen against it, so it is not open.
     """
 
