@@ -37,7 +37,7 @@ class Verdict(enum.Enum):
 
     PIECE_KEPT_IN_FORK = "the leader has an open fork"
     PIECE_KEPT_FOR_OTHER_BRANCH = "the folder knows of changes that the leader lacks"
-    PIECE_KEPT_FROM_OTHER_ISSUER = "the order came from a branch that is no longer served"
+    PIECE_KEPT_FROM_OTHER_ISSUER = "another leader has taken over since the order was given"
     PIECE_KEPT_AS_ONLY_COPY = "the folder has no other copy of it"
     SEGMENT_KEPT_IN_USE = "the segment holds replicas"
     SEGMENT_KEPT_DAMAGED = "a part of the segment cannot be read"
@@ -96,7 +96,10 @@ def _decide_ordered_piece(proof: OrderedPiece) -> Verdict:
     for position in proof.positions:
         if _lacks(proof.served, position):
             return Verdict.PIECE_KEPT_FOR_OTHER_BRANCH
-    if _lacks(proof.served, proof.order.issuer):  # the owner has chosen against it while the order waited
+
+    # A state that was put back ends files without making a change.  So containing its changes is not enough.
+    issuer = proof.order.issuer
+    if issuer.runs[-1:] != proof.served.runs[-1:] or _lacks(proof.served, issuer):
         return Verdict.PIECE_KEPT_FROM_OTHER_ISSUER
     return _OF_CAUSE[proof.order.cause]
 

@@ -63,7 +63,8 @@ def ordered_pieces() -> Iterator[Case]:
     folders = [each for count in range(3) for each in combinations(HISTORIES, count)]
     for served, issuer, folder, is_forked in product(HISTORIES, HISTORIES, folders, BOOLEANS):
         positions = tuple(POSITIONS[each] for each in folder)
-        is_allowed = not is_forked and has_all(served, issuer, *folder)
+        is_same_run = served.rstrip("c") == issuer.rstrip("c")
+        is_allowed = not is_forked and is_same_run and has_all(served, issuer, *folder)
         for cause in Cause if len(folder) < 2 else [Cause.FILE_ENDED]:
             yield OrderedPiece(Order(cause, POSITIONS[issuer]), POSITIONS[served], is_forked, positions), is_allowed
 
@@ -108,8 +109,8 @@ class RuleTests(SynchronousTestCase):
         self.assertEqual(reached, {each for each in Verdict if any(word in each.name for word in expected)})
 
     def test_pieces(self) -> None:
-        """S85: a piece goes on an order only if the served state has no fork, and has all changes of the folder and of
-        the order's issuer.  It goes without an order only if the same folder still holds it."""
+        """S85: a piece goes on an order only if the served state has no fork, has all changes of the folder, and is
+        still in the run that gave the order.  It goes without an order only if the same folder still holds it."""
         self.search(iter([*ordered_pieces(), *local_erasures()]), "PIECE_", "SEGMENT_")
 
     def test_leader_steps(self) -> None:

@@ -274,6 +274,15 @@ class ForkTests(OrderCase):
         self.cluster.world.run_until(lambda: bool(self.cluster.meta.results))
         self.assertIn(Verdict.PIECE_KEPT_FROM_OTHER_ISSUER.value, self.refusal())
 
+    def test_order_of_a_state_that_has_merely_run(self) -> None:
+        """S85: a state that was put back has ended a file, and has made no change.  The newer state returns, and the
+        remembered order does not take the piece that its repair sends."""
+        self.hear(evolve(ONE, runs=(*ONE.runs, Run(4, 9, ONE.changes))))
+        self.order_delete()
+        self.hear(evolve(ONE, changes=ONE.changes + 1))
+        self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)
+        self.assertTrue(self.cluster.holds(1, chunk(1)))
+
     def test_in_doubt(self) -> None:
         """S85: garbage in doubt goes to the quarantine, stays there if the order is repeated, and is served again when
         a fork opens."""
