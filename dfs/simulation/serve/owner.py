@@ -31,7 +31,7 @@ from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.served import ServedCheck
+from dfs.simulation.serve.served import STRAY_TIMEOUT, ServedCheck
 from dfs.simulation.serve.switch import Switch
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost, World
@@ -206,13 +206,20 @@ class Owner:
         return [machine for machine, does in zip(machines, serves, strict=True) if does]
 
     async def _look_at(self, machine: ServedMachine) -> bool:
-        changes = list(self.ledger.changes)
-        try:
-            async with self.client(machine, LOOK_TIMEOUT) as client:
-                state = await self.served_state(client)
-        except DFSError:
-            return False
-        self.served.observe(machine, state, changes)
+        """A state of an epoch that the machine does not follow is judged only if a second look shows it too."""
+        for is_last in (False, True):
+            changes = list(self.ledger.changes)
+            try:
+                async with self.client(machine, LOOK_TIMEOUT) as client:
+                    state = await self.served_state(client)
+            except DFSError:
+                return False
+
+            is_followed = machine.state is not None and machine.state.config.epoch == state.epoch
+            if is_followed or is_last:
+                self.served.observe(machine, state, changes)
+                break
+            await self.sleep(STRAY_TIMEOUT)
         return True
 
     async def names(self) -> list[str]:

@@ -3,6 +3,10 @@
 It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
 change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
 plain `--recover`, here or elsewhere, is no such case.
+
+A recovery keeps its member's address.  So when two branches can first reach each other, a client may be served by
+either, until its machine's next round has told them apart.  That may last for STRAY_TIMEOUT, and only while the machine
+itself does not follow that branch.
 """
 
 from __future__ import annotations
@@ -10,6 +14,8 @@ from __future__ import annotations
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
+
+STRAY_TIMEOUT = 6.0
 
 
 class ServedCheck:
