@@ -19,7 +19,8 @@ class BackupSchedule:
     """A backup runs beside the reconciler's rounds and with a client of its own, so that it delays no repair."""
 
     def __init__(self, runtime: Runtime, log: Callable[[str], None]) -> None:
-        self._runtime, self._log = runtime, log
+        self._runtime = runtime
+        self._log = log
         self._running: Deferred[None] | None = None
         self._not_before = 0.0
         self._logged = ""
@@ -34,7 +35,8 @@ class BackupSchedule:
         async with connect(login.meta, runtime=self._runtime, login=login) as client:
             if (await client.backups.state()).is_due:  # the caller's answer may be older than the last backup
                 await client.backups.make()
-        self._not_before, self._logged = 0.0, ""
+        self._not_before = 0.0
+        self._logged = ""
 
     def _failed(self, failure: Failure) -> None:
         self._not_before = self._runtime.reactor.seconds() + RETRY_AFTER

@@ -161,7 +161,7 @@ def _is_chosen_over(one: Branch, other: Branch) -> bool:
 
     A recovery from a named folder overrules the epoch that was served.  It is a new branch, so it comes after any
     choice that the old one has recorded."""
-    if one.epoch != other.epoch and (other.epoch in one.overruled) != (one.epoch in other.overruled):
+    if (other.epoch in one.overruled) != (one.epoch in other.overruled):
         return other.epoch in one.overruled
 
     against_other = _forks_against(one, other)

@@ -110,7 +110,8 @@ def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = N
 def _look_at_disk(
     system: ISystem, folder: Folder, names: set[str], runtime: Runtime, keys: DiskKeys | None
 ) -> FolderContents:
-    files, root = folder.files, folder.root
+    files = folder.files
+    root = folder.root
     found, errors = _read_copies(RECORD_FILES, names, lambda name: _read_record(folder, name))
     if not found:
         raise errors[0]
@@ -206,7 +207,8 @@ def _why_not_here(folder: Folder) -> str:
 
 
 def _why_unusable(folder: Folder, names: set[str]) -> str:
-    strangers, path = names - {"lost+found", ".snapshots", ".zfs"}, folder.path
+    strangers = names - {"lost+found", ".snapshots", ".zfs"}
+    path = folder.path
     if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
         strangers -= {f"{name}{end}" for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE) for end in ("", ".new")}
     if CHUNKS in strangers and KEY_FILE in strangers:

@@ -73,7 +73,9 @@ class Disk:
         secrets: Callable[[], Mapping[str, bytes]],
         keys: DiskKeys | None = None,
     ) -> None:
-        self.path, self._system, self._keys = path, system, keys
+        self.path = path
+        self._system = system
+        self._keys = keys
         self.contents: FolderContents | None = None
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
@@ -85,7 +87,8 @@ class Disk:
         self._unwanted: dict[str, MemberFolder] = {}
         self._key_proof: DiskKey | None = None
         self.lane = runtime.threads.lane(f"disk {path}")
-        self._runtime, self._secrets = runtime, secrets
+        self._runtime = runtime
+        self._secrets = secrets
         self._saved_secrets: Mapping[str, bytes] = {}
         self._folder: LockedFolder | None = None  # while the disk is in use; only the lane uses it
         self._inode: tuple[int, int] | None = None
@@ -143,12 +146,16 @@ class Disk:
 
     def use(self, record: DiskRecord) -> None:
         """Lock the folder, and keep this record in it."""
-        self.record, self._last_seen = record, self._runtime.reactor.seconds()
+        self.record = record
+        self._last_seen = self._runtime.reactor.seconds()
 
     def release(self) -> None:
         """Stop using the disk, so that it can be unmounted."""
         self.record = self.saved = self.contents = None
-        self.failure, self.lineages, self.is_log_read, self._wants_log = "", {}, False, False
+        self.failure = ""
+        self.lineages = {}
+        self.is_log_read = False
+        self._wants_log = False
         self._unwanted.clear()
         self._key_proof = None
         self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
@@ -165,7 +172,9 @@ class Disk:
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     async def _poll(self, is_unsaved: bool) -> None:
-        record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.contents
+        record = self.record
+        secrets = self._secrets() if is_unsaved else {}
+        before = self.contents
         try:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
             while self._unwanted:
@@ -180,7 +189,9 @@ class Disk:
         if failure is not None and before is not None and self.record is not None:
             self.failure = failure
             if not failure:
-                self.saved, self._saved_secrets, self.mended = record, secrets, before.damaged or self.mended
+                self.saved = record
+                self._saved_secrets = secrets
+                self.mended = before.damaged or self.mended
             elif self.saved is None and failure not in (IN_USE, LEFT_LOCKED):
                 self.saved = before.record  # a full or read-only disk still serves what it holds
         if self.is_present:
@@ -190,13 +201,16 @@ class Disk:
         """Each log is read at most once, unless its member runs.  A disk that is not in use stays as it is."""
         if seen.folder is None or seen.record is None:
             return
-        files, root, is_locked = seen.folder.files, seen.folder.root, seen.inode == self._inode
+        files = seen.folder.files
+        root = seen.folder.root
+        is_locked = seen.inode == self._inode
         names = {*seen.set_aside, *([METADATA] if seen.has_metadata else [])}
         found = {} if is_new else {name: each for name, each in self.lineages.items() if name in names}
         if is_new and seen.has_metadata and not is_locked:
             lineage = await self.lane.run(lineage_file.read_file, files, f"{root}/{METADATA}")
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
-        reads_log, self._wants_log = self._wants_log, False
+        reads_log = self._wants_log
+        self._wants_log = False
         lengths = {name: length for name, length in self.lengths.items() if name in found}
         for name in sorted(names):
             if reads_log if name == METADATA else is_locked and name not in found:
@@ -205,7 +219,8 @@ class Disk:
                 if name != METADATA:
                     lengths[name] = await self.lane.run(_length_of, files, f"{root}/{name}")
         self.lengths = lengths
-        self.lineages, self.is_log_read = found, (self.is_log_read and not is_new) or reads_log
+        self.lineages = found
+        self.is_log_read = (self.is_log_read and not is_new) or reads_log
 
     def _delete(self, name: str, proven: MemberLineage | None, proof: MemberFolder) -> None:
         """The folder is read again, because the owner may have put another one there."""
@@ -241,7 +256,8 @@ class Disk:
             self._set_member_aside(folder)
 
     def _set_member_aside(self, folder: LockedFolder) -> None:
-        files, path = folder.files, f"{folder.root}/{METADATA}"
+        files = folder.files
+        path = f"{folder.root}/{METADATA}"
         finish_erasing(files, folder.root)
         if files.exists(path):
             with suppress(NotFound):

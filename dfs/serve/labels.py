@@ -128,7 +128,8 @@ def _exposed(path: str, drive: str) -> str:
 
 def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:
     model, serial, is_rotational = seen.hardware
-    path, drive = _text(seen.path), _text(seen.file_system.device)
+    path = _text(seen.path)
+    drive = _text(seen.file_system.device)
     return DiskLabel(name, path, drive, _text(model), _text(serial), _text(machine), is_rotational)
 
 

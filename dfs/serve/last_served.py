@@ -36,7 +36,9 @@ class LastServed:
     def __init__(self, system: ISystem, runtime: Runtime) -> None:
         self.latest: Served | None = None
         self.served_from: tuple[str, ...] = ()
-        self._system, self._runtime, self._cluster = system, runtime, ""
+        self._system = system
+        self._runtime = runtime
+        self._cluster = ""
         self._written: Served | None = None
         self._next_write = 0.0
 
@@ -53,7 +55,8 @@ class LastServed:
 
         :param former: the paths that their config has.
         """
-        self._cluster, paths = cluster, {*named, *former}
+        self._cluster = cluster
+        paths = {*named, *former}
         entries = await self._runtime.threads.run(self._read)
         found = next((each for each in entries if not paths.isdisjoint(each.paths)), None)
         self.latest = found and evolve(found, paths=tuple(sorted({*found.paths, *named})))
@@ -74,7 +77,8 @@ class LastServed:
 
     async def write(self) -> None:
         if self.latest is not None and self.latest != self._written:
-            self._written, self._next_write = self.latest, self._runtime.reactor.seconds() + WRITE_INTERVAL
+            self._written = self.latest
+            self._next_write = self._runtime.reactor.seconds() + WRITE_INTERVAL
             await self._runtime.threads.run(self._write, self.latest)
 
     def _read(self) -> list[Served]:

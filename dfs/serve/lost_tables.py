@@ -22,7 +22,8 @@ ANSWER_TIMEOUT = 3.0
 STALE_AFTER = 30.0
 """Seconds in which a member that answers with tables must lead or catch up.  After them its tables may be too old."""
 
-FIRST_DELAY, LONGEST_DELAY = 30.0, 86_400.0
+FIRST_DELAY = 30.0
+LONGEST_DELAY = 86_400.0
 """Seconds until the next try.  They double, because each try lists all replicas."""
 
 
@@ -32,7 +33,10 @@ class LostTables:
     def __init__(
         self, machine: Machine, servers: Servers, reconciler: Reconciler, runtime: Runtime, log: Callable[[str], None]
     ) -> None:
-        self._machine, self._servers, self._reconciler, self._runtime = machine, servers, reconciler, runtime
+        self._machine = machine
+        self._servers = servers
+        self._reconciler = reconciler
+        self._runtime = runtime
         self._log = log
         self.obstacle = ""
         self._logged: set[str] = set()
@@ -52,7 +56,9 @@ class LostTables:
 
     async def poll(self) -> bool:
         """Call it after each round of the reconciler.  Returns whether it has made a try."""
-        machine, view, clock = self._machine, self._reconciler.view, self._runtime.reactor
+        machine = self._machine
+        view = self._reconciler.view
+        clock = self._runtime.reactor
         if view is not None:
             alive = (node.address for node in view.nodes.values() if node.state is not NodeState.DEAD)
             self._elsewhere = tuple(address for address in alive if host_of(address) != machine.host)
@@ -66,14 +72,16 @@ class LostTables:
         if self._may_lead(applied):
             self._forget(may_help=False)
             return False
-        damaged, servers = self._damaged(), self._servers
+        damaged = self._damaged()
+        servers = self._servers
         silent = damaged.keys() - answering
         is_opening = any(not servers.exit_message(name) and servers.restarts[name] < 2 for name in silent)
         if is_opening or not any(damaged[name] for name in damaged.keys() - applied.keys()):
             return False
         there = frozenset((*answering, *(record.name for disk, record in machine.in_use() if disk.is_present)))
         if self._not_before is None or not there <= self._tried_with:
-            self._not_before, self._tried_with = clock.seconds() + ANSWER_TIMEOUT, self._tried_with | there
+            self._not_before = clock.seconds() + ANSWER_TIMEOUT
+            self._tried_with = self._tried_with | there
         free = self._free()
         has_more_room = any(free.get(name, 0) > 2 * before for name, before in self._room.items())
         if clock.seconds() < self._not_before and not has_more_room:
@@ -81,19 +89,22 @@ class LostTables:
         self._room = free
         try:
             done = await recover.replay_by_itself(machine, self._servers, self._runtime, self._elsewhere, self._once)
-            self.obstacle, self._may_help = "", bool(done)
+            self.obstacle = ""
+            self._may_help = bool(done)
             if done:
                 self._log(done)
         except CommandFailed as failure:
             self.obstacle = failure.message
         self._servers.is_terse = True
         self._servers.restarts.clear()
-        self._not_before, self._delay = clock.seconds() + self._delay, min(LONGEST_DELAY, 2 * self._delay)
+        self._not_before = clock.seconds() + self._delay
+        self._delay = min(LONGEST_DELAY, 2 * self._delay)
         return True
 
     def _may_lead(self, applied: dict[str, int]) -> bool:
         """Whether one of these members with tables leads, or may soon.  Each of a pair has every change."""
-        status, now = self._reconciler.status, self._runtime.reactor.seconds()
+        status = self._reconciler.status
+        now = self._runtime.reactor.seconds()
         if not applied.items() <= self._applied.items() or (status and status.leader in applied):
             self._applied_at = now
         self._applied |= applied  # a try restarts them, which is no progress
@@ -122,7 +133,11 @@ class LostTables:
             self._log(message)
 
     def _forget(self, may_help: bool) -> None:
-        self.obstacle, self._not_before, self._delay, self._tried_with = "", None, FIRST_DELAY, frozenset()
-        self._may_help, self._servers.is_terse = may_help, False
+        self.obstacle = ""
+        self._not_before = None
+        self._delay = FIRST_DELAY
+        self._tried_with = frozenset()
+        self._may_help = may_help
+        self._servers.is_terse = False
         self._logged.clear()
         self._room.clear()

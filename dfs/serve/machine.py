@@ -249,7 +249,8 @@ class Machine:
 
     async def find_disks(self) -> bool:
         """Take up the disks among the folders. Returns whether there is any. Raises CommandFailed."""
-        seconds, begun = self._runtime.reactor.seconds, self._runtime.reactor.seconds()
+        seconds = self._runtime.reactor.seconds
+        begun = self._runtime.reactor.seconds()
         while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
             if seconds() - begun > SLOW_START and self._with_keys():
                 break
@@ -293,7 +294,8 @@ class Machine:
 
     def encryption_notes(self) -> list[str]:
         """What a start with a disk key has to say. Ask before the disks are written."""
-        keys, found = self.options.disk_keys, self._with_keys()
+        keys = self.options.disk_keys
+        found = self._with_keys()
         if keys is None:
             return []
         notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
@@ -411,7 +413,8 @@ class Machine:
 
     def add_member(self, disk: Disk) -> None:
         assert disk.record is not None
-        number, port = disk.record.member_number + 1, self._member_port()
+        number = disk.record.member_number + 1
+        port = self._member_port()
         disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.config.epoch)
 
     def drop_member(self, disk: Disk) -> None:
@@ -489,19 +492,14 @@ class Machine:
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.contents
         assert seen is not None
-        if (theirs := record.config).epoch != self.config.epoch:  # either it has missed a recovery, or the others have
-            if theirs.epoch > self.config.epoch and machine_of(record.name) in map(machine_of, self.config.disks):
+        theirs = record.config
+        if theirs.epoch != self.config.epoch:  # either it has missed a recovery, or the others have
+            is_of_this_machine = machine_of(record.name) in map(machine_of, self.config.disks)
+            if theirs.epoch > self.config.epoch and is_of_this_machine:
                 self.update_config(disks={**theirs.disks, **self.config.disks})
             self._note_former_members(theirs.members.values())
-        taken = {other.port for _, other in self.in_use()}
-        if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
-            record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
-        is_alone = all(map(self.is_local, self.config.members))  # so nobody else has to learn a new port
-        others = {parse_address(at).port for name, at in self.config.members.items() if name != record.member}
-        is_taken = record.member_port in others  # it was replaced meanwhile, or its disk was put back
-        is_taken |= record.member_port in (each.member_port for _, each in self.in_use() if self.is_on_our_branch(each))
-        if self.is_on_our_branch(record) and (is_taken or (is_alone and not self._is_free(record.member_port))):
-            record = evolve(record, member_port=self._member_port())
+
+        record = self._with_free_ports(record)
         if record.has_chunks and disk.path == self.options.metadata:
             self._log(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
         elif not record.has_chunks and disk.path != self.options.metadata:
@@ -511,6 +509,22 @@ class Machine:
         known = KnownDisk(seen.path, seen.file_system.mount, root=seen.file_system.root)
         self.update_config(disks={**self.config.disks, record.name: known})
         self.update_config(members=self.with_local_addresses(self.config.members))
+
+    def _with_free_ports(self, record: DiskRecord) -> DiskRecord:
+        in_use = [other for _, other in self.in_use()]
+        taken = {other.port for other in in_use}
+        if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
+            record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
+        if not self.is_on_our_branch(record):
+            return record
+
+        # Another member has its port if this one was replaced meanwhile, or if its disk was put back.
+        taken = {parse_address(at).port for name, at in self.config.members.items() if name != record.member}
+        taken |= {other.member_port for other in in_use if self.is_on_our_branch(other)}
+        is_alone = all(map(self.is_local, self.config.members))  # so nobody else has to learn a new port
+        if record.member_port in taken or (is_alone and not self._is_free(record.member_port)):
+            record = evolve(record, member_port=self._member_port())
+        return record
 
     def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
         """The same members, with this machine's present address for those on its disks."""
@@ -527,15 +541,13 @@ class Machine:
         :param held_back: the members that must not start, because they hold an old state.
         """
         for disk in self.disks:
-            seen = disk.contents
-            if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
+            if disk.is_busy:
+                continue
+            if disk.saved is not None and disk.saved.is_retired:
                 self._let_go(disk)
-            elif disk.record is not None and seen is not None and not disk.is_present:
-                is_another = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
-                has_left = disk.saved is not None and (is_another or disk.away_for > RELEASE_AFTER)
-                cannot_be_had = disk.saved is None and bool(disk.failure) and disk.away_for > RELEASE_AFTER
-                if (has_left or cannot_be_had) and not disk.is_busy:
-                    disk.release()
+            elif self._has_left(disk):
+                disk.release()
+
         self._take_up()
         self._swap_clones(held_back)
         self.log_troubles()
@@ -544,6 +556,17 @@ class Machine:
             if not self._awaits_its_name(disk):
                 disk.poll()
 
+    def _has_left(self, disk: Disk) -> bool:
+        """Whether a disk in use is not worth waiting for any longer."""
+        seen = disk.contents
+        if disk.record is None or seen is None or disk.is_present:
+            return False
+        is_overdue = disk.away_for > RELEASE_AFTER
+        if disk.saved is None:
+            return bool(disk.failure) and is_overdue
+        is_another_disk_there = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
+        return is_another_disk_there or is_overdue
+
     def _awaits_its_name(self, disk: Disk) -> bool:
         """A new disk is written after another one has noted its name, which could otherwise be given twice.  Full disks
         and those with a member of another branch cannot note it, and must not stand in the way."""
@@ -551,11 +574,12 @@ class Machine:
             return False
         others = [(other, other.saved) for other, _ in self.in_use() if other.saved is not None]
         name = disk.record.name
-        return bool(others) and not any(
-            name in saved.config.disks
-            or (other.is_present and (other.problem or (saved.member and not self.is_on_our_branch(saved))))
-            for other, saved in others
-        )
+        for other, saved in others:
+            keeps_other_config = bool(saved.member) and not self.is_on_our_branch(saved)
+            cannot_note_it = other.is_present and (bool(other.problem) or keeps_other_config)
+            if name in saved.config.disks or cannot_note_it:
+                return False
+        return bool(others)
 
     def log_troubles(self) -> None:
         """Say what is wrong with each folder, whenever that has changed."""

@@ -21,7 +21,9 @@ from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.members import DiskView
 
-ADD_PAUSE, ADD_GROWTH, MAX_ADDS = 4, 3, 10
+ADD_PAUSE = 4
+ADD_GROWTH = 3
+MAX_ADDS = 10
 """A disk gets its second member after so many times DFS_DEAD_AFTER, and each pause is longer by this factor, up to a
 month.  Each member uses up a name for good, so a disk that fails again and again must not get one each time."""
 
@@ -47,7 +49,10 @@ class MetadataDisks:
         self, machine: Machine, seconds: Callable[[], float], dead_after: float, log: Callable[[str], None]
     ) -> None:
         self.too_small: dict[str, str] = {}
-        self._machine, self._seconds, self._dead_after, self._log = machine, seconds, dead_after, log
+        self._machine = machine
+        self._seconds = seconds
+        self._dead_after = dead_after
+        self._log = log
         self._adds: Counter[str] = Counter()  # by disk, since the start
         self._add_after: dict[str, float] = {}
         self._lead_after = 0.0
@@ -60,7 +65,8 @@ class MetadataDisks:
 
         :param disks: the data disks of the cluster.
         """
-        machine, found = self._machine, {}
+        machine = self._machine
+        found = {}
         for member in members.members:
             if is_metadata_disk(name := disk_of(member.name)):
                 host = parse_address(machine.config.members.get(member.name, member.address)).host
@@ -91,7 +97,9 @@ class MetadataDisks:
 
     def check_room(self, files: int, pieces: int) -> None:
         """A member would fill a disk that is too small, and that may be the system's."""
-        former, self.too_small, tables = self.too_small, {}, tables_length(files, pieces)
+        former = self.too_small
+        self.too_small = {}
+        tables = tables_length(files, pieces)
         for disk in self._own().values():
             space = disk.contents.space if disk.contents and not disk.contents.has_metadata else None
             if space and space.writable < (needed := tables + marks_of(space.total, tables).uploads):

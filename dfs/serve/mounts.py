@@ -15,7 +15,8 @@ from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import replace_file
 
-MOUNTS, ROOTS = "mounts.json", "mount-roots.json"
+MOUNTS = "mounts.json"
+ROOTS = "mount-roots.json"
 MAX_REMEMBERED = 256
 
 
@@ -150,7 +151,8 @@ def remembered(name: str = MOUNTS) -> dict[str, str]:
 
 def remember(values: Mapping[str, str], name: str = MOUNTS) -> None:
     """Add to :func:`remembered`, unless the home folder cannot be written."""
-    known, path = remembered(name), _memory(name)
+    known = remembered(name)
+    path = _memory(name)
     if any(known.get(key) != value for key, value in values.items()):
         with suppress(OSError, DiskError):
             os.makedirs(os.path.dirname(path), exist_ok=True)

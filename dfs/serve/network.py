@@ -18,8 +18,10 @@ NO_PORT = 1
 """Stands in the address of a member that this machine's servers must not reach."""
 
 CHUNK_PORTS = range(7101, 7400)
-S3_PORT, HTTPS_PORT = 9000, 9443
-LOOPBACK, EVERYWHERE = "127.0.0.1", "0.0.0.0"
+S3_PORT = 9000
+HTTPS_PORT = 9443
+LOOPBACK = "127.0.0.1"
+EVERYWHERE = "0.0.0.0"
 SIOCGIFADDR = 0x8915
 
 
@@ -42,12 +44,12 @@ def _family(host: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
-def why_not_free(place: Address) -> str:
+def why_not_free(address: Address) -> str:
     """Why a server could not listen there, or "" if it could."""
     try:
-        with socket.socket(_family(place.host)) as probe:
+        with socket.socket(_family(address.host)) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind((place.host, place.port))
+            probe.bind((address.host, address.port))
     except OSError as error:
         return error.strerror or str(error)
     return ""
@@ -60,7 +62,7 @@ def free_place(host: str) -> Address:
         return Address(host, probe.getsockname()[1])
 
 
-def endpoint(place: Address) -> str:
+def endpoint(address: Address) -> str:
     """The description that the plugins' --listen takes."""
-    escaped = place.host.replace(":", r"\:")
-    return f"{'tcp6' if ':' in place.host else 'tcp'}:{place.port}:interface={escaped}"
+    escaped = address.host.replace(":", r"\:")
+    return f"{'tcp6' if ':' in address.host else 'tcp'}:{address.port}:interface={escaped}"

@@ -77,7 +77,8 @@ async def make(
     :param with_log: the disk of a member that lacks only its tables.  If its log goes on from the backup, no member is
         made, and the result says so.  Otherwise the result is "".
     """
-    disks, first = _sound_disks(machine), [base.path for base in bases.current[:1]]
+    disks = _sound_disks(machine)
+    first = [base.path for base in bases.current[:1]]
     if not (bases.current or any(record.has_chunks for _, record in disks)):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current:
@@ -85,12 +86,13 @@ async def make(
     roomy = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
     preferred = [each for each in roomy if each[0] is with_log or each[0].path in first]
     disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
-    name, former = member_name(record.name, record.member_number + 1), machine.config.epoch
-    place = evolve(_member_folder(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
+    name = member_name(record.name, record.member_number + 1)
+    former = machine.config.epoch
+    target = evolve(_member_folder(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
     least = next_epoch(machine.highest_epoch, runtime.random.random())
-    work = restore.prepare(runtime, cluster_of(machine), place, name, least, log, bases)
+    work = restore.prepare(runtime, cluster_of(machine), target, name, least, log, bases)
     done = await _unless_one_hangs(Deferred.fromCoroutine(work), [each for each, _ in disks], runtime)
-    await place.lane.stop()
+    await target.lane.stop()
     if done is None:
         return _replayed(disk)
     if away := sorted({*machine.config.disks} - {record.name for _, record in disks}):
@@ -105,7 +107,7 @@ async def make(
     machine.change_branch(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
     try:
-        await disk.lane.run(restore.install, place)
+        await disk.lane.run(restore.install, target)
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
     disk.is_log_read = False
@@ -162,15 +164,16 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Call
     for disk, record in _sound_disks(machine):
         if not machine.config.epoch or not machine.has_current_member(record):
             continue
-        place, is_unfinished = _member_folder(machine, disk), False
+        target = _member_folder(machine, disk)
+        is_unfinished = False
         with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
-            is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, place), HANGS_AFTER, runtime.reactor)
+            is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, target), HANGS_AFTER, runtime.reactor)
         if is_unfinished:
             servers.has_members = True
             meta = machine.branch_addresses
             client = connect(meta, runtime=runtime, login=evolve(machine.login, meta=meta))
             try:
-                return await restore.finish(runtime, cluster_of(machine), place, meta, client, log)
+                return await restore.finish(runtime, cluster_of(machine), target, meta, client, log)
             except CommandFailed as failure:
                 if list(machine.config.members) == [record.member]:
                     raise

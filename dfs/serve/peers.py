@@ -70,7 +70,9 @@ def obstacle(own: PeerState, answers: Mapping[str, PeerState], silent: Mapping[s
 @implementer(IService)
 class Peers:
     def __init__(self, machine: Machine, secret: bytes, runtime: Runtime, log: Callable[[str], None]) -> None:
-        self._machine, self._runtime, self._log = machine, runtime, log
+        self._machine = machine
+        self._runtime = runtime
+        self._log = log
         self._start = runtime.entropy(16)
         self._identity = Identity(Role.META, machine.name, b"", b"", KeyRing(hashlib.sha256(secret).digest()))
 
@@ -88,17 +90,17 @@ class Peers:
 
     async def enter(self) -> None:
         """Wait until this new machine has joined the cluster of its peers, or has made it.  Raises CommandFailed."""
-        told = ""
+        logged = ""
         while reason := await self._try_to_enter():
-            if reason != told:
+            if reason != logged:
                 self._log(f"waiting for the peers: {reason}")
-            told = reason
+            logged = reason
             await pause(self._runtime.reactor, INTERVAL)
 
     async def watch(self) -> None:
         """Keep the machine's ``peer_members`` and ``has_foreign_peer`` up to date, until this is cancelled."""
         machine = self._machine
-        told: list[str] = []
+        logged: list[str] = []
         while True:
             answers, silent = await self._ask_all()
             machine.peer_members = {
@@ -113,9 +115,9 @@ class Peers:
             faults += [f"{host} {OTHER_LIST}" for host, each in answers.items() if each.hosts != self._state().hosts]
             faults += [error.message for error in silent.values() if isinstance(error, Forbidden)]
             for fault in faults:
-                if fault not in told:
+                if fault not in logged:
                     self._log(f"the peer {fault}")
-            told = faults
+            logged = faults
             await pause(self._runtime.reactor, INTERVAL)
 
     async def _try_to_enter(self) -> str:
@@ -165,7 +167,8 @@ class Peers:
         machine = self._machine
         own = [record for _, record in machine.in_use() if machine.has_current_member(record)]
         members = tuple(PeerMember(record.member, str(Address(machine.host, record.member_port))) for record in own)
-        cluster, hosts = machine.cluster if machine.key else "", tuple(sorted(machine.options.peers))
+        cluster = machine.cluster if machine.key else ""
+        hosts = tuple(sorted(machine.options.peers))
         return PeerState(machine.name, self._start, cluster, machine.config.epoch, hosts, members)
 
     async def _answer(self, asker: str, request: AskPeer) -> object:

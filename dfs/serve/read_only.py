@@ -81,7 +81,8 @@ class Member:
 
 def newest_first(members: Sequence[Member]) -> list[Member]:
     """The order in which they are tried."""
-    left, found = sorted(members, key=lambda each: (each.end.term, each.end.index), reverse=True), []
+    left = sorted(members, key=lambda each: (each.end.term, each.end.index), reverse=True)
+    found = []
     while left:
         found.append(left.pop(choose_base([each.lineage for each in left], Lineage()).index))
     return sorted(found, key=lambda each: not each.is_sound)
@@ -96,8 +97,10 @@ def inspect(disk: NamedDisk) -> Member:
 
 
 def _inspect(disk: NamedDisk) -> Member:
-    files, folder = disk.folder.files, disk.member_folder
-    end, member = log_end(OverlayDisk(files), f"{folder}/raft"), read_member(OverlayDisk(files), folder)
+    files = disk.folder.files
+    folder = disk.member_folder
+    end = log_end(OverlayDisk(files), f"{folder}/raft")
+    member = read_member(OverlayDisk(files), folder)
     return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
@@ -109,7 +112,8 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
 
     The original may run.  The copy of its tables is what a kill would have left at one moment, because a pass has found
     no file changed.  The log is copied after them, so it has all that they lack."""
-    files, source = disk.folder.files, disk.member_folder
+    files = disk.folder.files
+    source = disk.member_folder
 
     def copy(path: str) -> None:
         scratch.make_folders(f"{target}/{path}".rpartition("/")[0])
@@ -172,10 +176,16 @@ class ReadOnlyCluster:
     ) -> None:  # fmt: skip
         self.disks: list[NamedDisk] = []
         self.source = ""
-        self._options, self._system, self._launcher, self._runtime = options, system, launcher, runtime
-        self._signals, self._log = signals, log
+        self._options = options
+        self._system = system
+        self._launcher = launcher
+        self._runtime = runtime
+        self._signals = signals
+        self._log = log
         self._host = options.address or network.LOOPBACK
-        self._key, self._key_path, self._meta = b"", "", ""
+        self._key = b""
+        self._key_path = ""
+        self._meta = ""
         self._starts: list[Start] = []  # the member is the first
 
     @property
@@ -228,7 +238,8 @@ class ReadOnlyCluster:
     async def start_member(self, scratch: IDisk, folder: str, key_file: IKeyFile) -> None:
         """On a copy, in this folder, of the newest one that can be used.  Raises CommandFailed, LauncherGone."""
         key_file.put(self._key)
-        self._key_path, members = key_file.path, []
+        self._key_path = key_file.path
+        members = []
         for disk in self._with_metadata():
             try:
                 members.append(await self._runtime.threads.run(inspect, disk))
@@ -261,18 +272,18 @@ class ReadOnlyCluster:
             raise CommandFailed(message, "set TMPDIR to a folder with more") from error
         except (RaftError, DiskError) as error:
             return str(error)
-        place = network.free_place(self._host)
-        self._meta = str(place)
-        flags = f"--peers={name}={place}", "--join", "--invitations", "--store=auto"
-        self._starts = [member := self._start(name, "dfs-meta", target, place, flags)]
+        address = network.free_place(self._host)
+        self._meta = str(address)
+        flags = f"--peers={name}={address}", "--join", "--invitations", "--store=auto"
+        self._starts = [member := self._start(name, "dfs-meta", target, address, flags)]
         while not (member.has_ended or self._signals):
             if (health := await self._health()) and health.is_read_only and health.healing is not None:
                 break
             await self._pause()
         return member.words if member.has_ended else ""
 
-    def _start(self, name: str, plugin: str, folder: str, place: Address, flags: Sequence[str]) -> Start:
-        own = f"--node-id={name}", f"--data={folder}", f"--listen={network.endpoint(place)}", f"--advertise={place}"
+    def _start(self, name: str, plugin: str, folder: str, address: Address, flags: Sequence[str]) -> Start:
+        own = f"--node-id={name}", f"--data={folder}", f"--listen={network.endpoint(address)}", f"--advertise={address}"
         return self._launcher.start(name, plugin, (*own, f"--key-file={self._key_path}", "--read-only", *flags))
 
     async def serve(self, doors: GatewayAddresses, host: str, announce: Callable[[Health], None]) -> None:
@@ -280,11 +291,12 @@ class ReadOnlyCluster:
 
         :param host: the address under which others reach the gateway.
         """
-        meta, seconds = f"--meta={self._meta}", self._runtime.reactor.seconds
+        meta = f"--meta={self._meta}"
+        seconds = self._runtime.reactor.seconds
         for disk in (each for each in self.disks if each.record.has_chunks and not self._signals):
             flags = meta, "--short-circuit=off", *(["--disk-key-file="] if disk.is_plain else [])
-            place = network.free_place(self._host)
-            self._starts.append(self._start(disk.record.name, "dfs-chunk", f"{disk.path}/{CHUNKS}", place, flags))
+            address = network.free_place(self._host)
+            self._starts.append(self._start(disk.record.name, "dfs-chunk", f"{disk.path}/{CHUNKS}", address, flags))
         end = seconds() + COUNT_TIMEOUT
         while not self._signals and seconds() < end and not self._is_counted(await self._health()):
             await self._watch()

@@ -46,7 +46,8 @@ async def send(machine: Machine, runtime: Runtime) -> str:
         raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
     if (busy := await _busy_disk(machine)) is None:
         return ""
-    asking, answer = Path(busy.path, RECOVER_FILE), Path(busy.path, ANSWER_FILE)
+    asking = Path(busy.path, RECOVER_FILE)
+    answer = Path(busy.path, ANSWER_FILE)
     end = runtime.reactor.seconds() + TIMEOUT
     try:
         answer.unlink(missing_ok=True)
@@ -95,7 +96,8 @@ async def answer(machine: Machine, runtime: Runtime, recover: Callable[[str], Aw
 def _take(path: str) -> str | None:
     """What the request says, or None if nobody waits for it any more."""
     asking = Path(path, RECOVER_FILE)
-    age, base = time.time() - asking.stat().st_mtime, os.fsdecode(asking.read_bytes())
+    age = time.time() - asking.stat().st_mtime
+    base = os.fsdecode(asking.read_bytes())
     if abs(age) >= TIMEOUT:
         asking.unlink()
         return None

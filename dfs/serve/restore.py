@@ -144,7 +144,7 @@ _ENDING: Codec[EndForks] = Codec(EndForks, 1)
 
 
 async def prepare(
-    runtime: Runtime, cluster: Cluster, place: Destination, member: str, epoch: int, log: Callable[[str], None],
+    runtime: Runtime, cluster: Cluster, target: Destination, member: str, epoch: int, log: Callable[[str], None],
     bases: Bases = Bases(),
 ) -> Restored | None:  # fmt: skip
     """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
@@ -152,31 +152,31 @@ async def prepare(
     settings = Settings(cluster.key, (), cluster.chunk_servers, True, is_optional, REQUEST_TIMEOUT, is_optional)
     search = Rebuild(runtime, settings, lambda _: None)
     try:
-        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, place, log)
+        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, target, log)
         try:
             if not (base or wall_ms):
                 _refuse_nothing(cluster, bases)
-            if place.has_log and not base and await place.lane.run(_leave_to_the_log, folder, place):
+            if target.has_log and not base and await target.lane.run(_leave_to_the_log, folder, target):
                 return None
-            known = await place.lane.run(folder.chunk_servers)
+            known = await target.lane.run(folder.chunk_servers)
             absent = [name for name in known if name not in search.report.servers]
             more = [known[name] for name in absent if await search.answers(name, known[name])]
             if not more:
                 held = Held(search.founding, *search.highest, search.copies)
                 choice = _choice(folder.lineage, bases)
-                done: Restored = await place.lane.run(folder.finish, member, held, epoch, choice, runtime)
+                done: Restored = await target.lane.run(folder.finish, member, held, epoch, choice, runtime)
         finally:
-            await place.lane.run(folder.close)
+            await target.lane.run(folder.close)
         if more:  # they may have a newer backup, and higher ids
             wider = Cluster(cluster.key, tuple(dict.fromkeys((*cluster.chunk_servers, *more))))
-            return await prepare(runtime, wider, place, member, epoch, log, bases)
+            return await prepare(runtime, wider, target, member, epoch, log, bases)
         progress = Progress(
             wall_ms, cluster.chunk_servers, absent, done.known_below, done.unknown, done.last_id, done.multiparts,
             done.expiring, done.mirrors, ending=_ENDING.encode(bases.ending).hex(),
         )  # fmt: skip
         if base is not None:
             progress = evolve(progress, path=base.path, lost=base.lost, has_every_change=base.has_every_change)
-        await place.lane.run(_write_progress, place, progress)
+        await target.lane.run(_write_progress, target, progress)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, StoreError, RaftError) as error:
@@ -201,37 +201,38 @@ def _choice(lineage: Lineage, bases: Bases) -> Choice:
     return Choice.NONE if all(contains(lineage, fork.lineage) for fork in bases.ending.forks) else Choice.FORCED
 
 
-async def replay(runtime: Runtime, cluster: Cluster, place: Destination, log: Callable[[str], None]) -> None:
+async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: Callable[[str], None]) -> None:
     """Step 1 only where the log goes on, so that nobody has to decide.  Chunk servers may be away, because any backup
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
     settings = Settings(cluster.key, (), cluster.chunk_servers, True, True, REQUEST_TIMEOUT)
     search = Rebuild(runtime, settings, lambda _: None)
     try:
-        if len(await place.lane.run(recent_replays, place.disk, place.folder, runtime.wall_time())) >= MOST_REPLAYS:
+        if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MOST_REPLAYS:
             raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
-        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, place, log)
-        if not await place.lane.run(_replay, folder, place, runtime.wall_time()):
+        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, target, log)
+        if not await target.lane.run(_replay, folder, target, runtime.wall_time()):
             outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
     except (CommandFailed, DFSError, DiskError, StoreError, RaftError) as error:
         await search.close()
         with suppress(DiskError):  # the first error says more, and the next try removes the draft
-            await place.lane.run(place.disk.remove_tree, place.draft)
+            await target.lane.run(target.disk.remove_tree, target.draft)
         raise CommandFailed(error.message if isinstance(error, CommandFailed | DFSError) else str(error)) from error
     await search.close()
 
 
-def _replay(folder: RestoredFolder, place: Destination, now: float) -> bool:
+def _replay(folder: RestoredFolder, target: Destination, now: float) -> bool:
     with closing(folder):
-        return _leave_to_the_log(folder, place, now)
+        return _leave_to_the_log(folder, target, now)
 
 
 async def _load_newest(
-    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, place: Destination,
+    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, target: Destination,
     log: Callable[[str], None],
 ) -> tuple[RestoredFolder, Base | None, int]:  # fmt: skip
     """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
-    ring, backups = Ring.decode(cluster.key), [] if bases.is_named else backups[::-1]
+    ring = Ring.decode(cluster.key)
+    backups = [] if bases.is_named else backups[::-1]
     positions = {backup.file_id: await _position(search, backup) for backup in backups}
     left: list[Base | Candidate] = [*bases.current, *backups, *bases.others]
 
@@ -239,24 +240,26 @@ async def _load_newest(
         return base.lineage if isinstance(base, Base) else positions[base.file_id]
 
     while True:
-        folder = await place.lane.run(RestoredFolder, place.disk, place.draft, ring.cluster, open_tables, place.engine)
+        folder = await target.lane.run(
+            RestoredFolder, target.disk, target.draft, ring.cluster, open_tables, target.engine
+        )
         if not left:
             return folder, None, 0
         base = left.pop(choose_base([lineage_of(each) for each in left], bases.served).index)
         try:
             if isinstance(base, Base):
-                await place.lane.run(folder.copy_member, base.disk, base.folder)
+                await target.lane.run(folder.copy_member, base.disk, base.folder)
                 return folder, base, folder.wall_ms
-            return folder, None, await _load_backup(search, base, ring, folder, place)
+            return folder, None, await _load_backup(search, base, ring, folder, target)
         except (ValueError, StoreCorrupt, StorageCorrupt, NotFound) as error:
             why = str(error) if isinstance(error, BadBackup) else f"is damaged: {error}"
             if isinstance(base, Base):
                 log(f"the metadata on {base.path} {why}")
             else:
                 log(f"the backup of the metadata from {_when(base.created_ms)} {why}")
-            await place.lane.run(folder.close)
+            await target.lane.run(folder.close)
         except Exception:
-            await place.lane.run(folder.close)
+            await target.lane.run(folder.close)
             raise
 
 
@@ -269,7 +272,7 @@ async def _position(search: Rebuild, backup: Candidate) -> Lineage | None:
 
 
 async def _load_backup(
-    search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, place: Destination
+    search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, target: Destination
 ) -> int:
     """Returns its time.  Raises ValueError."""
 
@@ -281,28 +284,29 @@ async def _load_backup(
 
     if not backup.whole:
         raise BadBackup("is not complete on these disks")
-    reader, sink = BackupReader(key_of), await place.lane.run(folder.receive)
+    reader = BackupReader(key_of)
+    sink = await target.lane.run(folder.receive)
     for chunk in backup.chunks:
-        await place.lane.run(_feed, reader, sink, await search.read_chunk(backup.file_id, chunk))
-    await place.lane.run(sink.commit)
+        await target.lane.run(_feed, reader, sink, await search.read_chunk(backup.file_id, chunk))
+    await target.lane.run(sink.commit)
     assert reader.head is not None
     return reader.head.wall_ms
 
 
-def _leave_to_the_log(folder: RestoredFolder, place: Destination, unasked_at: float | None = None) -> bool:
+def _leave_to_the_log(folder: RestoredFolder, target: Destination, unasked_at: float | None = None) -> bool:
     """Whether the log can go on from the backup.  The member then has its tables.
 
     :param unasked_at: the wall time, if no person has asked for this.
     """
-    member = read_member(place.disk, place.folder)
+    member = read_member(target.disk, target.folder)
     if member is not None and have_parted(folder.lineage, member.logged):
         return False
-    if not can_replay(place.disk, f"{place.folder}/raft", folder.mark):
+    if not can_replay(target.disk, f"{target.folder}/raft", folder.mark):
         return False
     folder.close()
     if unasked_at is not None:
-        note_replay(place.disk, place.folder, unasked_at)
-    take_tables(place.disk, place.folder, place.draft)
+        note_replay(target.disk, target.folder, unasked_at)
+    take_tables(target.disk, target.folder, target.draft)
     return True
 
 
@@ -311,38 +315,38 @@ def _feed(reader: BackupReader, sink: ISnapshotSink, chunk: bytes) -> None:
         sink.write(block)
 
 
-def _write_progress(place: Destination, progress: Progress) -> None:
-    with closing(place.disk.open(f"{place.draft}/{UNFINISHED}", create=True)) as file:
+def _write_progress(target: Destination, progress: Progress) -> None:
+    with closing(target.disk.open(f"{target.draft}/{UNFINISHED}", create=True)) as file:
         file.pwrite([json.dumps(asdict(progress)).encode()], 0)
         file.sync()
-    place.disk.sync_folder(place.draft)
+    target.disk.sync_folder(target.draft)
 
 
-def install(place: Destination) -> None:
+def install(target: Destination) -> None:
     """Step 2.  Blocks; raises DiskError."""
-    place.disk.rename(place.draft, place.folder)
-    place.disk.sync_folder(dirname(place.folder))
+    target.disk.rename(target.draft, target.folder)
+    target.disk.sync_folder(dirname(target.folder))
 
 
-def is_unfinished(place: Destination) -> bool:
+def is_unfinished(target: Destination) -> bool:
     """Whether step 3 is due.  Blocks; raises DiskError."""
-    return bool(place.disk.exists(f"{place.folder}/{UNFINISHED}"))
+    return bool(target.disk.exists(f"{target.folder}/{UNFINISHED}"))
 
 
-def _read_progress(place: Destination) -> Progress:
-    with closing(place.disk.open(f"{place.folder}/{UNFINISHED}", writable=False)) as file:
+def _read_progress(target: Destination) -> Progress:
+    with closing(target.disk.open(f"{target.folder}/{UNFINISHED}", writable=False)) as file:
         return Progress(**json.loads(file.pread(file.size(), 0)))
 
 
-def _end_progress(place: Destination) -> None:
-    place.disk.unlink(f"{place.folder}/{UNFINISHED}")
-    place.disk.sync_folder(place.folder)
+def _end_progress(target: Destination) -> None:
+    target.disk.unlink(f"{target.folder}/{UNFINISHED}")
+    target.disk.sync_folder(target.folder)
 
 
 async def finish(
     runtime: Runtime,
     cluster: Cluster,
-    place: Destination,
+    target: Destination,
     meta: tuple[str, ...],
     client: Client,
     log: Callable[[str], None],
@@ -354,7 +358,7 @@ async def finish(
     """
 
     try:
-        progress = await place.lane.run(_read_progress, place)
+        progress = await target.lane.run(_read_progress, target)
         addresses = tuple(dict.fromkeys((*cluster.chunk_servers, *progress.chunk_servers)))
         is_of_member = bool(progress.path)
         settings = Settings(cluster.key, meta, addresses, False, True, REQUEST_TIMEOUT, may_find_none=is_of_member)
@@ -370,7 +374,7 @@ async def finish(
                 gone += 1
                 log(f"the chunks of {info.name!r} are gone{' (it was deleted or replaced)' if part.is_past else ''}")
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
-        await place.lane.run(_end_progress, place)
+        await target.lane.run(_end_progress, target)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, ValueError) as error:

@@ -46,9 +46,9 @@ class GatewayAddresses:
         if self.external_url:
             return [self.external_url]
         return [
-            f"{scheme}://{Address(host if place.host in (network.EVERYWHERE, '::') else place.host, place.port)}"
-            for scheme, place in (("http", self.http), ("https", self.https))
-            if place
+            f"{scheme}://{Address(host if at.host in (network.EVERYWHERE, '::') else at.host, at.port)}"
+            for scheme, at in (("http", self.http), ("https", self.https))
+            if at
         ]
 
 
@@ -147,7 +147,10 @@ class Servers:
         self.held_back: set[str] = set()
         self.dismissed: set[str] = set()
         self.restarts: Counter[str] = Counter()
-        self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
+        self._machine = machine
+        self._launcher = launcher
+        self._key_file = key_file
+        self._reactor = runtime.reactor
         self.is_terse = False
         self._log = log
         self._logged = deque[str](maxlen=16)
@@ -199,7 +202,8 @@ class Servers:
             self._known = self._others_version, {*self._machine.config.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
-        wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
+        wanted = {each.name: each for each in self._wanted()}
+        now = self._reactor.seconds()
         for name, running in list(self._running.items()):
             if (latest := running.latest) and latest.lacked_memory:
                 self._shortage = f"{name} on {self._machine.name} has ended: {latest.words}", now + SHORTAGE_LASTS
@@ -235,7 +239,8 @@ class Servers:
                 self._launcher.poll()
 
     def _wanted(self) -> Iterator[Wanted]:
-        machine, members = self._machine, dict[int, Wanted]()
+        machine = self._machine
+        members = dict[int, Wanted]()
         for disk, record in machine.in_use():
             if disk.saved is not None:
                 if record.has_chunks:
@@ -273,7 +278,8 @@ class Servers:
         return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
-        machine, own = self._machine, str(Address(self._machine.host, record.member_port))
+        machine = self._machine
+        own = str(Address(self._machine.host, record.member_port))
         # One name for each address: the config of a disk that was put back may give a port to a former member too.
         names = {address: name for name, address in machine.config.members.items() if name != record.member}
         peers = {name: machine.unless_avoided(address) for address, name in {**names, own: record.member}.items()}

@@ -47,11 +47,15 @@ class Service:
     def __init__(
         self, machine: Machine, servers: Servers, runtime: Runtime, dead_after: float, log: Callable[[str], None]
     ) -> None:
-        self._machine, self._servers, self._runtime, self._log = machine, servers, runtime, log
+        self._machine = machine
+        self._servers = servers
+        self._runtime = runtime
+        self._log = log
         self._reconciler = Reconciler(machine, servers, runtime, dead_after, log)
         self._lost_tables = LostTables(machine, servers, self._reconciler, runtime, log)
         self._is_stopping = False
         self._is_announced = False
+        self._seen_disks: set[str] = set()
         self._logged_outage: Outage | None = None
         self._outcome = ""  # of the last try to go on alone, as it was logged
         self._begun = self._settled_at = runtime.reactor.seconds()
@@ -107,45 +111,66 @@ class Service:
 
     def _interval(self) -> float:
         """Quick while something is under way, but not for ever."""
-        view, now = self._reconciler.view, self._runtime.reactor.seconds()
+        view = self._reconciler.view
+        now = self._runtime.reactor.seconds()
         if view is not None and view.is_settled and self._is_announced:
             self._settled_at = now
             return CALM
         return QUICK if now - self._settled_at < SETTLE_TIMEOUT else CALM
 
     async def _keep_reconciling(self, is_new: bool, must_recover: bool, announcer: IAnnouncer) -> None:
-        machine, servers, reconciler = self._machine, self._servers, self._reconciler
-        is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
+        machine = self._machine
+        is_growing = bool(machine.new_disks())
         if not machine.unused_clones():
-            await machine.last_served.write()  # the disks' notes no longer have their former paths
+            await machine.last_served.write()  # the disks' config no longer has their former paths
         if must_recover:
-            while not reconciler.branches.poll():
+            while not self._reconciler.branches.poll():
                 await machine.poll_once()
             await self._recover(machine.options.base)
-        seen: set[str] = set()
+
         while not self._is_stopping:
-            present = {record.name for disk, record in machine.in_use() if disk.is_present}
-            if present - seen and (outcome := await new_member.finish(machine, servers, self._runtime, self._log)):
-                self._log(outcome)  # of a restore that was interrupted; its disk may be mounted late
-            seen |= present
+            await self._finish_interrupted_recovery()
             await recover_request.answer(machine, self._runtime, self._recover)
-            try:
-                await reconciler.round()
-                self._note_outage(None if reconciler.view else self._diagnose())
-            except DFSError as error:
-                self._note_outage(Outage(error.message) if reconciler.status else self._diagnose())
+            await self._reconcile()
             await self._replace_lost_tables()
             await self._go_on_alone()
             await announcer.save_login()
             if self._is_stopping:
                 return
-            view = reconciler.view
-            is_ready = view is not None and self._is_ready(view, is_new)
-            may_store = not is_growing or (view is not None and not view.is_adding) or self._age() > SETTLE_TIMEOUT
-            servers.has_gateway |= is_ready or (may_store and not is_new)
-            if view is not None and is_ready and not self._is_announced:
-                self._is_announced = await announcer.announce(reconciler, view)
+            await self._open_when_ready(is_new, is_growing, announcer)
             await pause(self._runtime.reactor, self._interval())
+
+    async def _finish_interrupted_recovery(self) -> None:
+        """Each disk is looked at once, because the one with the new member may be mounted late."""
+        present = {record.name for disk, record in self._machine.in_use() if disk.is_present}
+        if present <= self._seen_disks:
+            return
+        if outcome := await new_member.finish(self._machine, self._servers, self._runtime, self._log):
+            self._log(outcome)
+        self._seen_disks |= present
+
+    async def _reconcile(self) -> None:
+        reconciler = self._reconciler
+        try:
+            await reconciler.round()
+        except DFSError as error:
+            self._note_outage(Outage(error.message) if reconciler.status else self._diagnose())
+        else:
+            self._note_outage(None if reconciler.view else self._diagnose())
+
+    async def _open_when_ready(self, is_new: bool, is_growing: bool, announcer: IAnnouncer) -> None:
+        """Start the gateway, and announce the start.
+
+        :param is_growing: the start has brought new disks.  S3 then waits a moment, to store with the new redundancy.
+        """
+        view = self._reconciler.view
+        is_ready = view is not None and self._is_ready(view, is_new)
+        has_added_disks = view is not None and not view.is_adding
+        may_store = not is_growing or has_added_disks or self._age() > SETTLE_TIMEOUT
+        if is_ready or (may_store and not is_new):
+            self._servers.has_gateway = True
+        if view is not None and is_ready and not self._is_announced:
+            self._is_announced = await announcer.announce(self._reconciler, view)
 
     async def _recover(self, base: str) -> str:
         """Raises CommandFailed."""
@@ -154,25 +179,36 @@ class Service:
         return outcome
 
     def _is_ready(self, view: View, is_new: bool) -> bool:
-        """With peers the own members must have caught up, and those of replaced disks must have their successors.
-        A new cluster stores nothing before it has spread."""
         machine = self._machine
         if machine.has_foreign_peer is not False:  # a load balancer would spread the files over two clusters
             return False
-        if machine.options.peers and self._age() < PEERS_TIMEOUT:
-            own = {record.member for disk, record in machine.in_use() if not disk.problem}
-            if not all(each.alive and each.caught_up for each in view.members.members if each.name in own):
-                return False
-            replaced = {name for name, known in machine.absent().items() if known.is_replaced}
-            if len(machine.options.peers) > 1 and any(disk_of(each.name) in replaced for each in view.members.members):
-                return False  # a single pod does not wait, because no other one serves meanwhile
-            seated = {machine_of(disk_of(each.name)) for each in view.members.members if each.voter}
-            if is_new and not (view.is_settled and len(seated) >= min(VOTERS, len(machine.options.peers))):
-                return False
+        if machine.options.peers and self._age() < PEERS_TIMEOUT and not self._may_next_peer_stop(view, is_new):
+            return False
         return view.is_settled or self._age() > SETTLE_TIMEOUT
 
+    def _may_next_peer_stop(self, view: View, is_new: bool) -> bool:
+        """Whether the members here have caught up, and those of replaced disks have their successors.  A new cluster
+        must also have spread over its machines."""
+        machine = self._machine
+        peers = len(machine.options.peers)
+        members = view.members.members
+
+        own = {record.member for disk, record in machine.in_use() if not disk.problem}
+        if not all(each.alive and each.caught_up for each in members if each.name in own):
+            return False
+
+        # A single pod does not wait for that, because no other one serves meanwhile.
+        replaced = {name for name, known in machine.absent().items() if known.is_replaced}
+        if peers > 1 and any(disk_of(each.name) in replaced for each in members):
+            return False
+
+        with_voter = {machine_of(disk_of(each.name)) for each in members if each.voter}
+        has_spread = view.is_settled and len(with_voter) >= min(VOTERS, peers)
+        return has_spread or not is_new
+
     async def _replace_lost_tables(self) -> None:
-        lost, before = self._lost_tables, self._lost_tables.obstacle
+        lost = self._lost_tables
+        before = self._lost_tables.obstacle
         if self._is_stopping or not await lost.poll():
             return
         self._failing_since = self._settled_at = self._runtime.reactor.seconds()
@@ -182,7 +218,8 @@ class Service:
 
     async def _go_on_alone(self) -> None:
         """Where that needs nobody's decision."""
-        machine, servers = self._machine, self._servers
+        machine = self._machine
+        servers = self._servers
         try:
             if outcome := await survivors.resume(machine, self._runtime):
                 servers.restart_others()

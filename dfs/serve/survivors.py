@@ -60,7 +60,8 @@ class Survivor:
 
 async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
     """Also those of other branches. Returns why the other members are unusable too, by path."""
-    survivors, errors = [], dict[str, Exception]()
+    survivors = []
+    errors = dict[str, Exception]()
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
         if record.member and only in ("", record.member) and folder is not None:
@@ -74,7 +75,8 @@ async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list
 
 
 def _inspect(folder: Folder) -> tuple[LogEnd, MemberLineage | None, bool]:
-    files, path = folder.files, f"{folder.root}/{METADATA}"
+    files = folder.files
+    path = f"{folder.root}/{METADATA}"
     if not was_damaged(files, path):
         files.stat(f"{path}/tables/STORE")
     lineage = read_member(files, path)
@@ -87,7 +89,8 @@ def unusable(errors: Mapping[str, Exception]) -> list[str]:
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
     """Make the reconciler's lone survivor the only member. Returns what to tell the owner. Raises CommandFailed."""
-    epoch, disks = machine.config.epoch, machine.config.disks
+    epoch = machine.config.epoch
+    disks = machine.config.disks
     lost = [disks[disk_of(name)].path for name in machine.config.members if name != member and disk_of(name) in disks]
     async with members_stopped(servers, runtime):
         survivors, errors = await find(machine, runtime, only=member)
@@ -119,8 +122,10 @@ async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> Non
 async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
     """It may be repeated after a crash at any step."""
     assert disk.saved is not None
-    former, number = machine.config.epoch, disk.saved.member_number + 1
-    name, log = member_name(disk.saved.name, number), f"{folder.root}/{METADATA}/raft"
+    former = machine.config.epoch
+    number = disk.saved.member_number + 1
+    name = member_name(disk.saved.name, number)
+    log = f"{folder.root}/{METADATA}/raft"
     try:
         work = disk.lane.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
         epoch = await deadline(work, TIMEOUT, runtime.reactor)

@@ -84,7 +84,7 @@ class ISystem(Protocol):
     def own_address(self, peers: Iterable[str]) -> str:
         """The address from which this machine reaches these members."""
 
-    def why_not_free(self, place: Address) -> str:
+    def why_not_free(self, address: Address) -> str:
         """Why a server could not listen there, or "" if it could."""
 
 
@@ -94,7 +94,8 @@ class RealSystem:
     def find(self, path: str) -> Folder:
         with translated(path):
             path = os.path.realpath(path)
-            file_system, drive = mounts.file_system_of(path), _minio_drive(path)
+            file_system = mounts.file_system_of(path)
+            drive = _minio_drive(path)
             try:
                 status = os.stat(path)
             except FileNotFoundError:
@@ -152,8 +153,8 @@ class RealSystem:
     def own_address(self, peers: Iterable[str]) -> str:
         return network.own_address(peers)
 
-    def why_not_free(self, place: Address) -> str:
-        return network.why_not_free(place)
+    def why_not_free(self, address: Address) -> str:
+        return network.why_not_free(address)
 
 
 def _minio_drive(path: str) -> str:

@@ -147,12 +147,17 @@ class RuleTests(SynchronousTestCase):
             (branch(LEFT, condition=MINORITY), branch(LEFT, 1), Choice.ONLY_ONE_WITH_LEADER),
             (branch(LEFT, condition=ELECTING), branch(LEFT, 1), Choice.NO_BETTER),
             (branch(LEFT, 1), branch(LEFT, 0), Choice.OLDER_EQUAL),
+            (branch(LEFT, 1, condition=ELECTING), branch(LEFT, 0), Choice.NO_BETTER),
+            (branch(LEFT, 1), branch(LEFT, 0, condition=ELECTING), Choice.NO_BETTER),
+            (branch(LEFT, 1), branch(RIGHT, 7, condition=ELECTING), Choice.LACKS_OUR_CHANGES),
+            (Branch(0, {}, has_majority=True), branch(LEFT, 1), Choice.NO_BETTER),
         ]
         at_start = [
             (branch(LEFT, 1, condition=ELECTING), branch(RIGHT, 7, condition=MINORITY), Choice.LAST_SERVED),
             (branch(LEFT, 2, condition=MINORITY), branch(RIGHT, 1, condition=ELECTING), Choice.BEST_AT_START),
             (branch(LEFT, 1, condition=MINORITY), branch(COMMON, 7, condition=ELECTING), Choice.LACKS_OUR_CHANGES),
-            (Branch(1, {}), Branch(2, {}), Choice.BEST_AT_START),
+            (Branch(1, {}), branch(LEFT, 2, condition=MINORITY), Choice.BEST_AT_START),
+            (branch(LEFT, 1, condition=ELECTING), Branch(2, {}), Choice.BEST_AT_START),
         ]
         for ours, theirs, expected in (*table, *at_start):
             self.assertIs(choose(ours, theirs, last_served=7), expected, (ours, theirs))

@@ -149,6 +149,40 @@ class PlanTests(SynchronousTestCase):
         self.assertEqual(len({places[name].machine for name in found}), min(3, len(counts)))
 
 
+class RuleTests(SynchronousTestCase):
+    def test_each_condition(self):
+        """The cases that tell whether a single condition of a rule holds."""
+        dead, leaving = DiskView("a", is_alive=False), DiskView("a", is_leaving=True)
+        overfull = DiskView("a", fullness=Fullness.OVERFULL)
+        full_ssd = ssds("a", fullness=Fullness.OVERFULL)
+        three, apart = ("a-1", "a-2", "a-3"), ("a-1", "b-1", "c-1")
+        learner = MemberView("a-2.m1", is_voter=False)
+        c_is_dead = {"c-1": DiskView("c", is_alive=False)}
+        for places, members, expected in (
+            # A full metadata disk keeps its member while that is the only one, or another is silent.
+            (full_ssd, seats("a-ssd1"), None),
+            (disks(a=2) | full_ssd, seats("a-1", "a-2", "a-ssd1", a1=1.0), None),
+            # Nothing grows or spreads while a voter is silent or leaves.
+            (disks(a=3), seats("a-1", "a-2", a2=1.0), None),
+            (disks(a=3) | ssds("a") | {"a-2": evolve(dead, is_excused=True)}, seats(*three, a2=99.0), None),
+            (disks(a=2) | full_ssd | {"a-2": leaving}, seats("a-1", "a-2", "a-ssd1"), Remove("a-2.m1")),
+            # A learner goes with its disk, but not while that disk is only silent.  It votes only while it answers.
+            (disks(a=2) | {"a-2": leaving}, [*seats("a-1"), learner], Remove("a-2.m1")),
+            (disks(a=2) | {"a-2": dead}, [*seats("a-1"), evolve(learner, silent_for=99.0)], Remove("a-2.m1")),
+            (disks(a=2) | {"a-2": dead}, [*seats("a-1"), evolve(learner, silent_for=1.0)], Wait()),
+            # Without a free disk, the member of a forgotten one goes if it is one of three.
+            (disks(a=2), seats(*three, a3=99.0), Remove("a-3.m1")),
+            (disks(a=1), seats("a-1", "a-2", a2=99.0), None),
+            (disks(a=3) | {"a-2": evolve(dead, is_excused=True)}, seats(*three, a2=MACHINE_WAIT + 1), None),
+            # The member of a silent machine moves at once if that machine leaves, or if no other is crowded by it.
+            (disks(a=2, b=1), seats(*apart, c1=99.0), Add("a-2")),
+            (disks(a=1, b=1, d=1) | c_is_dead, seats(*apart, c1=99.0), Add("d-1")),
+            # A member leaves a full disk only within its machine.
+            (disks(a=1, b=2, c=1) | {"a-1": overfull}, seats(*apart), None),
+        ):
+            self.assertEqual(next_step(places, members, DEAD_AFTER), expected, (places, members))
+
+
 class PreparedTests(SynchronousTestCase):
     def test_prepared_disk_first(self):
         """A member that was made is not given up for one on an equally good disk, but it is for a better one."""
