@@ -136,8 +136,9 @@ class InventoryTurns:
         return True
 
     def turn(self, node: int, now: float) -> Turn:
-        """The node sends a part of its inventory."""
-        turn = self._turns.setdefault(node, Turn(0.0))
+        """The node sends a part of its inventory.  One that was not asked for may be of a former process, and nothing
+        may follow it.  So the node is asked with its next heartbeat."""
+        turn = self._turns.setdefault(node, Turn(0.0, cut=True))
         turn.heard = now
         return turn
 

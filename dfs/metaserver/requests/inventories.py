@@ -75,7 +75,7 @@ class InventoryRequests:
     async def take(self, peer: PeerInfo, page: Inventory) -> InventoryTaken:
         """See Inventory: compare a page, a bounded part of it at a time, and propose the differences.  Raises
         DFSError."""
-        leader, _ = self._begin(peer, page)
+        leader, turn = self._begin(peer, page)
         missing = added = unknown = 0
         after: bytes | None = None
         while True:
@@ -93,7 +93,9 @@ class InventoryRequests:
             after = found.after
             if after is None:
                 break
-        turn = leader.inventories.turn(page.node, self._services.seconds())
+
+        # If the node has restarted meanwhile, this turn is over, and the page counts for no other.
+        turn.heard = self._services.seconds()
         if page.after == FIRST_PLACE and turn.covered == FIRST_PLACE:
             turn.unknown = 0
         turn.unknown += unknown

@@ -78,6 +78,15 @@ class AskTests(TurnsCase):
         self.assertTrue(self.turns.may_delete(2))
 
 
+class LatePageTests(SynchronousTestCase):
+    def test_node_is_still_asked(self) -> None:
+        """S15: a page of a former process that arrives late does not keep the new one from being asked."""
+        turns = InventoryTurns()
+        turns.registered(1, is_new_process=True)
+        turns.turn(1, 10.0)
+        self.assertEqual([turns.ask(1, 11.0), turns.ask(1, 12.0)], [True, False])
+
+
 class RecoveredTests(TurnsCase):
     """What chunk servers hold of recovered files is asked for before anything is healed."""
 

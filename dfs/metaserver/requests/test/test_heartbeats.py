@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply.commands import Command
+from dfs.metaserver.healing import inventory_diff
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.cluster import SHA256, Chunk, Cluster
 from dfs.protocol import messages as m
@@ -292,6 +293,23 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run(10.0)
         self.assertEqual((len(self.jobs(cluster, m.JobKind.DELETE)) > 0, cluster.status().alarms), (True, ()))
         self.flushLoggedErrors()
+
+    def test_page_of_a_former_process(self) -> None:
+        """S16: a page that is still being compared when its node restarts does not count for the new process."""
+        cluster = self.cluster(3)
+        leader, chunk = cluster.leader().term, cluster.chunks[0]
+        assert leader is not None
+        cluster.world.run_until(lambda: leader.inventories.may_delete(chunk.node))
+        look = leader.services.database.look
+
+        async def restart_meanwhile(question: Any, *arguments: Any, **options: Any) -> Any:
+            if question is inventory_diff.compare:
+                leader.inventories.registered(chunk.node, is_new_process=True)
+            return await look(question, *arguments, **options)
+
+        self.patch(leader.services.database, "look", restart_meanwhile)
+        cluster.world.run_until(_page(cluster, chunk.name, chunk.number))
+        self.assertFalse(leader.inventories.may_delete(chunk.node))
 
     def test_no_deletion_before_the_inventory(self) -> None:
         """S16: a node is ordered to delete only once this leader has seen all that it holds."""
