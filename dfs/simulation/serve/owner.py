@@ -557,6 +557,13 @@ class Owner:
                 self.machines.remove(machine)
         return len(retired)
 
+    async def undrain(self, at: ServedMachine, name: str) -> None:
+        """`dfs node undrain`.  Raises DFSError."""
+        self.world.note(f"the owner undrains {name}")
+        self.retiring.discard(name)
+        async with self.client(at) as client:
+            await client.operator.change(name, NodeChange.UNDRAIN)
+
     async def retire(self, name: str, timeout: float) -> bool:
         """The requests of `dfs retire`.  Returns whether the disk is gone; else it is kept.  Raises DFSError."""
         self.world.note(f"the owner retires {name}")

@@ -184,6 +184,9 @@ class Rest:
         unknown = {each.subject for each in health.problems if each.kind is ProblemKind.UNKNOWN_REPLICAS}
         if any(node.removing and node.name in unknown for node in nodes):
             return Unrest.UNKNOWN  # it is not removed while it holds them
+        if not owner.ledger.is_whole and (stuck := _advised(health, "dfs", "node", "undrain")):
+            await owner.undrain(at, stuck[0])  # a recovery may have raised the number of copies
+            return f"the drain of {stuck[0]} is stuck"
         if leaving := self._next_to_retire(nodes, health, set(places)):
             await owner.retire(leaving, 0.0)
             return f"{leaving} does not leave"
@@ -207,8 +210,7 @@ class Rest:
 
     def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
         """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""
-        commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
-        advised = {name for command in commands if command[:2] == ("dfs", "retire") for name in command[2:]}
+        advised = _advised(health, "dfs", "retire")
         for node in nodes:
             is_missing = node.name not in present
             is_unfinished = node.name in self._owner.retiring and (is_missing or node.state in LEAVING)
@@ -228,6 +230,12 @@ class Rest:
         if self._has_trash_ended_early():
             allowed.add(ProblemKind.TRASH)
         return allowed
+
+
+def _advised(health: Health, *words: str) -> list[str]:
+    """The arguments of the commands that status prints, and that begin with these words."""
+    commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
+    return [name for command in commands if command[: len(words)] == words for name in command[len(words) :]]
 
 
 def _unused_clones(machine: ServedMachine) -> list[str]:
