@@ -78,18 +78,35 @@ class BucketImport:
         self._exists, record = folder.exists, ImportRecord.of(folder.settings.properties) or self._record
         policy = None if self._options.transfer.replication else folder.settings.policy
         self.scheme = policy.scheme if policy else default
-        if made_ms and record.made_ms not in (0, made_ms) and not self._options.force:
+        is_other_source = bool(made_ms) and record.made_ms not in (0, made_ms)
+        joins_moved_files = is_other_source and record.moved is not None
+        if is_other_source and not self._options.force:
             message = "it was imported from another bucket of this name, or the source has made it anew"
             raise FileExists(message, f"check the address; {FORCE}")
         if not is_bucket_name(self.name):
             self._observer.warn(f"S3 clients will not see {self.name} among the buckets", "`dfs mv` can rename it")
-        self._record = evolve(record, made_ms=made_ms or record.made_ms)
+        self._record = evolve(record, made_ms=made_ms or record.made_ms, is_mixed=record.is_mixed or joins_moved_files)
         self._surveyed = record
+
         await self._read_settings()
+        exposure = Exposure.of(Public(table.policy_of(self._at_source(table.POLICY))), self._folder)
+        if self._record.is_mixed:
+            await self._withhold_harmful_settings()
         self.totals = found = await (await self._pass()).survey()
         self._keep_versioning_unless_needed()
-        if ImportRecord.of(folder.settings.properties) is None:
-            await self._check_own_settings(folder.settings.public)
+
+        is_first = ImportRecord.of(folder.settings.properties) is None
+        if is_first or is_other_source:
+            self._check_exposure(exposure, folder.settings.public)
+        if is_first:
+            await self._check_own_lifecycle()
+        if joins_moved_files and found.overwritten:
+            message = f"it would replace {count(found.overwritten, 'object')} of a bucket that was moved into dfs"
+            raise FileExists(f"{message}, so nothing is copied", "rename the folder with `dfs mv`, and import again")
+        self._tell_steps()
+
+    def _tell_steps(self) -> None:
+        found = self.totals
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
         steps += [f"{number:,} {text}" for text, number in others.items() if number]
@@ -247,12 +264,22 @@ class BucketImport:
                     self._left_out(f"{title}; {row.instead}")
                     self.echoes += [row.title] if row is table.REPLICATION else []
 
-    async def _check_own_settings(self, public: Public) -> None:
-        """A folder that was here before the first import must neither publish nor drop what arrives."""
-        at_source = Exposure.of(Public(table.policy_of(self._at_source(table.POLICY))), self._folder)
+    async def _withhold_harmful_settings(self) -> None:
+        """Leave out those that would publish or delete the files of an earlier source.  --force does not change that,
+        because a second source needs it anyway."""
+        for index, (setting, wanted) in enumerate(self._wanted):
+            if setting.is_harmful and wanted is not None and wanted != await setting.here():
+                self._wanted[index] = setting, None
+                self._left_out(f"its {setting.row.title}, which would also apply to files moved from another bucket")
+
+    def _check_exposure(self, at_source: Exposure, public: Public) -> None:
+        """A folder that was here before the first import from this source must not publish what arrives."""
         if self.totals.missing and at_source.is_exceeded_by(public, self._folder):
             message = "it is more public in dfs than at the source, so nothing is copied into it"
             raise FileExists(message, "make it private with `dfs public`, and import again")
+
+    async def _check_own_lifecycle(self) -> None:
+        """A folder that was here before the first import must not drop what arrives."""
         if self.totals.expired and await self._client.folders.expiry(self._folder) != self._at_source(table.LIFECYCLE):
             message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
             raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")

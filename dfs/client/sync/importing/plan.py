@@ -36,6 +36,7 @@ class Plan:
         has not been imported yet is among the ``kept`` ones too.
     :ivar is_own: the source does not have the name, and it was written to dfs.
     :ivar is_locked: one of the source's versions is, so a move leaves them all there.
+    :ivar overwrites: a missing null version takes the place of an imported object.
     """
 
     same: tuple[Pair, ...] = ()
@@ -48,6 +49,7 @@ class Plan:
     conflict: str = ""
     is_locked: bool = False
     dropped: tuple[SourceVersion, ...] = ()
+    overwrites: bool = False
 
     @property
     def kept(self) -> tuple[SourceVersion, ...]:
@@ -126,7 +128,9 @@ class Planner:
             return Plan(is_own=True)
         if not missing and matched and rest[-1:] == by_expiry[-1:] == [ours[-1]] and ours[-2] == matched[-1][1]:
             rest.pop()  # the source will add such a marker too
+        overwrites = False
         if any(each.is_null for each in missing):
+            overwrites = any(each.info and not each.version_id and each not in written for each in rest)
             rest = [each for each in rest if each.version_id]  # a null version takes the place of the last one
         there = {None, *(each.fingerprint for each in theirs)}
         plan = Plan(
@@ -138,6 +142,7 @@ class Planner:
             len(expired),
             is_locked=any(each.mutable and _is_locked(each.mutable.lock, now_ms) for each in theirs),
             dropped=(*superseded, *(each for each in theirs if each.fingerprint in overdue)),
+            overwrites=overwrites,
         )
         conflict = "" if self.force else self._conflict(plan, theirs, ours, written, former, now_ms)
         return Plan(conflict=conflict) if conflict else plan

@@ -15,8 +15,8 @@ KEY, MOVED_KEY = "dfs.import", "dfs.move"
 """A move keeps the record under the second key.  So 0.4.0, which would follow its erasing, takes the files for
 dfs's own."""
 
-MOVING = "moving"
-"""It is written like the hash of a setting, so that 0.5.0 can read the record."""
+MOVING, MIXED = "moving", "mixed"
+"""They are written like the hash of a setting, so that 0.5.0 can read the record."""
 
 
 @frozen
@@ -27,6 +27,7 @@ class ImportRecord:
     :ivar moved: the source's versioning before the latest move, and None until a move begins.  That it is set stays
         for good, because dfs then has files that no source has.  Its value counts only while ``moving``.
     :ivar moving: identifies the source bucket whose move has begun and not ended, or is "".
+    :ivar is_mixed: the folder has files that were moved from another bucket than the present source.
     """
 
     import_id: int
@@ -34,6 +35,7 @@ class ImportRecord:
     settings: Mapping[str, str] = Factory(dict)
     moved: Versioning | None = None
     moving: str = ""
+    is_mixed: bool = False
 
     @classmethod
     def of(cls, properties: Properties | None) -> ImportRecord | None:
@@ -42,10 +44,12 @@ class ImportRecord:
             return None
         settings = dict(re.findall(r"(\w+)=(\w+)", found[3]))
         moving = settings.pop(MOVING, "")
-        return cls(int(found[1], 16), int(found[2]), settings, Versioning.__members__.get(found[4] or ""), moving)
+        is_mixed = bool(settings.pop(MIXED, ""))
+        moved = Versioning.__members__.get(found[4] or "")
+        return cls(int(found[1], 16), int(found[2]), settings, moved, moving, is_mixed)
 
     def __str__(self) -> str:
-        values = {**self.settings, MOVING: self.moving}
+        values = {**self.settings, MOVING: self.moving, MIXED: "yes" if self.is_mixed else ""}
         hashes = (f" {name}={digest}" for name, digest in sorted(values.items()) if digest)
         moved = "" if self.moved is None else f" moved {self.moved.name}"
         return f"1 {self.import_id:016x} {self.made_ms}{''.join(hashes)}{moved}"

@@ -55,8 +55,8 @@ MAX_DROPPED = 100_000
 @define
 class Totals:
     """
-    The sums over the plans of many names.  ``own``, ``conflicts`` and ``differing`` count names, and the others
-    versions.
+    The sums over the plans of many names.  ``own``, ``conflicts``, ``overwritten`` and ``differing`` count names, and
+    the others versions.
 
     :ivar cost: what the missing versions would take on the disks.
     :ivar largest: the highest cost of one name, and ``locked_cost`` that of all names with a locked version.
@@ -83,6 +83,7 @@ class Totals:
     expired: int = 0
     own: int = 0
     conflicts: int = 0
+    overwritten: int = 0
     differing: int = 0
     unlisted: int = 0
     an_unlisted_key: str = ""
@@ -111,6 +112,7 @@ class Totals:
         self.expired += plan.expired
         self.own += plan.is_own
         self.conflicts += bool(plan.conflict)
+        self.overwritten += plan.overwrites
         self.differing += plan.has_steps
 
     @property

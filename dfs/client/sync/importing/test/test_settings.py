@@ -1,10 +1,12 @@
 """An import opens nothing that the source keeps closed."""
 
+from dfs.client.sync.importing.test.minio import FakeMinio
 from dfs.client.sync.importing.test.test_move import MoveCase
 from dfs.gateway.test.attempts import policy, statement
 from dfs.protocol.messages import Right
 
 BLOCK = "<PublicAccessBlockConfiguration><{0}>true</{0}></PublicAccessBlockConfiguration>"
+AFTER_A_DAY = "<L><Rule><ID>a</ID><Status>Enabled</Status><Filter/><Expiration><Days>1</Days></Expiration></Rule></L>"
 
 
 def readable(pattern):
@@ -53,3 +55,41 @@ class PolicyTests(MoveCase):
         self.bring(move=False)
         self.assertIn("more public", *self.told.errors)
         self.assertEqual(self.stored(), {})
+
+
+class SecondSourceTests(MoveCase):
+    """A bucket was moved, so dfs has its only copy.  Now another bucket of that name is imported with --force."""
+
+    def setUp(self):
+        super().setUp()
+        self.fill({"first": [b"1"]})
+        self.bring()
+        self.minio = FakeMinio(deployment="second", made_ms=2)
+        self.fill({"second": [b"2"]})
+
+    def test_policy_and_lifecycle(self):
+        """They would publish and delete the moved files, so each run leaves them out."""
+        self.minio.documents |= {"policy": readable("*"), "lifecycle": AFTER_A_DAY}
+        for _ in range(2):
+            self.bring(force=True)
+            self.assertEqual(self.ask("GET", "/old/first").status, 403)
+            self.assertEqual(self.do(self.fs.folders.expiry("old/")), ())
+            self.assertEqual(sum("moved from another bucket" in each for each in self.told.omissions), 2)
+        self.assertEqual((self.stored(), self.there()), ({"first": [b"1"], "second": [b"2"]}, {}))
+
+    def test_folder_that_was_made_public(self):
+        """The private files of the second bucket are not copied into it."""
+        self.do(self.fs.users.set_public("old/", Right.READ))
+        self.bring(force=True)
+        self.assertEqual((self.stored(), self.there()), ({"first": [b"1"]}, {"second": [b"2"]}))
+        self.assertIn("more public", *self.told.errors)
+
+    def test_same_name(self):
+        """It does not replace a moved object.  Both are kept once the folder is renamed, as the error advises."""
+        self.fill({"first": [b"other"]})
+        self.bring(force=True)
+        self.assertEqual((self.stored(), len(self.there())), ({"first": [b"1"]}, 2))
+        self.assertIn("would replace 1 object", *self.told.errors)
+        self.do(self.fs.folders.rename("old", "former"))
+        self.bring()
+        self.assertEqual((self.stored()["first"], self.do(self.fs.read("former/first"))), ([b"other"], b"1"))
