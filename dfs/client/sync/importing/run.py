@@ -228,8 +228,17 @@ class _Import:
     async def _check_room(self, space: Space, drives: Drives) -> None:
         """Raises ClusterFull unless the buckets whose move is to begin fit.
 
-        Those that are half moved were checked then.  Their room may be on its way back, which cannot be seen."""
-        buckets = [each for each in self._buckets if not each.is_half_moved]
+        Those that are half moved only get a warning.  Their room may be on its way back, which cannot be seen, and a
+        refusal would keep their applications stopped."""
+        await self._check_fit([each for each in self._buckets if not each.is_half_moved], space, drives)
+        try:
+            await self._check_fit([each for each in self._buckets if each.is_half_moved], space, drives)
+        except ClusterFull as error:
+            hint = f"if it stopped within the last five minutes, MinIO may still free room; otherwise {error.hint}"
+            self._observer.warn(f"the move that has begun may stop again, because {error.message}", hint)
+
+    async def _check_fit(self, buckets: Sequence[BucketImport], space: Space, drives: Drives) -> None:
+        """Raises ClusterFull unless these buckets fit, with the room that erasing them frees."""
         totals = [each.totals for each in buckets]
         cost = sum(each.cost for each in totals)
         if cost <= space.room():

@@ -25,6 +25,10 @@ class Told(ImportRecorder):
     def __init__(self):
         super().__init__()
         self.errors = []
+        self.warnings = []
+
+    def warn(self, message, hint=""):
+        self.warnings.append(message)
 
     def failed(self, name, error):
         self.errors.append(error.message)
@@ -170,6 +174,19 @@ class MoveTests(MoveCase):
             change.restore()
         self.assertEqual((len(self.there()), self.minio.versioning), (5, ""))
         self.assertRaises(UsageError, self.bring, move=False, reclaimable=9000)
+
+    def test_room_of_a_half_moved_bucket(self):
+        """If its rest may not fit, the owner is warned before the question.  The move can still be finished."""
+        self.fill({key: [bytes(1000)] for key in "abcde"})
+        self.once("get_bucket_versioning", lambda: self.once("get_object", self.kill))
+        self.assertRaises(Unavailable, self.bring)
+        self.patch(Space, "room", lambda space, drives=None, freed=0: 6000 + freed)
+        self.bring(dry_run=True)
+        self.assertEqual(self.told.warnings, [])
+        self.minio.is_compressed = True
+        self.bring(dry_run=True)
+        self.assertIn("may stop again", *self.told.warnings)
+        self.assertEqual(self.bring().erased, 5)
 
     def test_half_moved_is_private(self):
         """Only those who may see the bucket learn that it is half moved."""
