@@ -156,7 +156,9 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, printer := Printer(options.json, bar))
-    done = await recover.restore(setup, options.target, options.folder, options.force, options.at)
+    done = await recover.restore(
+        setup, options.target, options.folder, options.force, options.at, options.without_locks
+    )
     time = "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     is_complete = done.is_complete and not printer.tally.code()
     title = printable(f"{done.folder}{time} to {options.folder}") + ("" if is_complete else ", not complete")
@@ -287,6 +289,8 @@ def _restore_flags(parser: Parser) -> None:
     parser.add_argument("folder", type=_folder, help=f"the folder of this cluster that gets it, as {SCHEME}FOLDER")
     parser.add_argument("-f", "--force", action="store_true", help="replace files that differ from the copy")
     parser.add_argument("--at", metavar="TIME", help=f"take the copy as it was at this time, {TIMES}")
+    text = "restore a folder that had object lock into one that does not lock new files"
+    parser.add_argument("--without-locks", action="store_true", help=text)
     _transfer_flags(parser, "the cluster that has the copy")
 
 

@@ -165,7 +165,7 @@ class SettingsTests(GuideCase):
 
         left_out = self.import_from(self.minio_s3) + self.import_from(self.source_s3)
         self.mirror(at_dfs)
-        warnings = {bucket: self.restore(bucket) for bucket in at_dfs}
+        warnings = {bucket: self.restore(bucket, row) for bucket, row in at_dfs.items()}
 
         for bucket, row in at_minio.items():
             self.check_import(self.minio_s3, bucket, row, abilities(self.minio_s3, bucket), left_out)
@@ -188,9 +188,10 @@ class SettingsTests(GuideCase):
 
     def check_restore(self, bucket, row, before, warnings):
         after = abilities(self.source_s3, f"new-{bucket}")
-        # A mirror keeps no locks, so this is the one thing that somebody can do more.  The restore names it.
-        self.assertEqual(after - before, {("writer", "erase")} if row is table.LOCKING else set(), row.title)
-        if row.mirror is Fate.NAMED:
+        self.assertEqual(after - before, set(), row.title)
+        if row is table.LOCKING:
+            self.assertIn("not their former locks", warnings)
+        elif row.mirror is Fate.NAMED:
             self.assertRegex(warnings, f"set yourself: .*{row.title}")
         else:
             self.assertEqual(after, before, row.title)
@@ -259,9 +260,15 @@ class SettingsTests(GuideCase):
         run = "fs.mirrors.add({0!r}, {0!r}); fs.mirrors.run({0!r}, 'dfs:copy-{0}', target_login={1!r})"
         self.python(run.format(bucket, self.target_login) for bucket in buckets)
 
-    def restore(self, bucket):
+    def restore(self, bucket, row):
         """Under another name at the source, which has the same users.  Returns the warnings."""
         places = f"dfs:copy-{bucket}", f"dfs:new-{bucket}"
-        done = self.run_dfs("mirror", "restore", *places, "--from", self.target_login, "--dir", self.dir)
+        words = "mirror", "restore", *places, "--from", self.target_login, "--dir", self.dir
+        if row is table.LOCKING:
+            refused = self.run_dfs(*words)
+            self.assertEqual(refused.returncode, 4, refused.stderr)
+            self.dfs("mkdir", f"new-{bucket}/")
+            self.dfs("lock", "enable", f"new-{bucket}/", "--mode", "governance", "--for", "1d", "--yes")
+        done = self.run_dfs(*words)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stderr.decode()

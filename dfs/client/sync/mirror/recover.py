@@ -19,7 +19,7 @@ from dfs.client.sync.mirror import census, past
 from dfs.client.sync.mirror.options import Setup, prefix_of
 from dfs.client.sync.mirror.places import FolderPlace, Place, comparison, open_place
 from dfs.client.sync.mirror.run import WATCH_EVERY
-from dfs.client.sync.mirror.settings import apply_settings, check_exposure
+from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
 from dfs.protocol.messages import Moment
@@ -197,12 +197,15 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
     return _recovered(place, state, missing, undone)
 
 
-async def restore(setup: Setup, copy: str, folder: str, force: bool = False, at: str | None = None) -> Recovered:
+async def restore(
+    setup: Setup, copy: str, folder: str, force: bool = False, at: str | None = None, without_locks: bool = False
+) -> Recovered:
     """Fetch a copy into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What fails for single names is only
     told to the observer.  Raises DFSError, CommandFailed, UsageError.
 
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
+    :param without_locks: go on although the mirrored folder had object lock, and this one does not lock new files.
     """
     prefix, observer, failures = prefix_of(folder), setup.observer, 0
 
@@ -228,6 +231,12 @@ async def restore(setup: Setup, copy: str, folder: str, force: bool = False, at:
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
         await check_exposure(client, prefix, state.settings)
+        if had_locks(state.settings) and not without_locks:
+            await check_default_lock(client, prefix)
+            observer.warn(
+                f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
+            )
+
         route, inventory = place.route_to(client, prefix), Inventory(state)
         stored = partial(stored_listing, client, prefix)
         steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()

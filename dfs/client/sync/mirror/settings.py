@@ -10,8 +10,8 @@ from typing import Any
 from attrs import Factory, asdict, define
 
 from dfs.client.base import BaseClient
-from dfs.client.errors import FileExists
-from dfs.client.sync.bucket_settings import SETTINGS, CannotSet, Fate, Stored
+from dfs.client.errors import FileExists, PreconditionFailed
+from dfs.client.sync.bucket_settings import LOCKING, SETTINGS, CannotSet, Fate, Stored
 from dfs.client.sync.exposure import Exposure
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import top_folder
@@ -87,6 +87,21 @@ async def check_exposure(client: BaseClient, prefix: str, saved: dict[str, Any])
     if Exposure(**saved.get("exposure", {})).is_exceeded_by(public, prefix):
         message = f"{prefix} may be more public than the mirrored folder was, so nothing is restored into it"
         raise FileExists(message, f"name another folder, or make it private with `dfs public {folder} --off`")
+
+
+def had_locks(saved: dict[str, Any]) -> bool:
+    """Whether the folder that was saved had object lock.  A mirror does not copy the locks of its files."""
+    return LOCKING.title in saved.get("others", ())
+
+
+async def check_default_lock(client: BaseClient, prefix: str) -> None:
+    """Raises PreconditionFailed unless each new file below ``prefix`` gets a lock."""
+    folder = top_folder(prefix)
+    locking = (await client.folders.info(folder)).settings.locking
+    if locking is None or not locking.mode:
+        message = f"the mirrored folder had object lock, but in {prefix} any writer could erase the restored files"
+        commands = f"`dfs mkdir {folder}` and `dfs lock enable {folder} --mode governance --for AGE`"
+        raise PreconditionFailed(message, f"lock them as they arrive with {commands}, or add --without-locks")
 
 
 async def apply_settings(client: BaseClient, folder: str, saved: dict[str, Any]) -> NotApplied:

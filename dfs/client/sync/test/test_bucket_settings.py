@@ -7,7 +7,7 @@ from attrs import fields, has
 
 from dfs.client import s3_metadata as metadata
 from dfs.client.cors import OPEN_CORS
-from dfs.client.errors import FileExists
+from dfs.client.errors import FileExists, Locked, PreconditionFailed
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.bucket_settings import SETTINGS, Fate, Stored
 from dfs.client.sync.importing import settings as readers
@@ -17,7 +17,7 @@ from dfs.gateway.s3.api import OPERATIONS
 from dfs.metaserver.tables.records import RemovalRecord
 from dfs.protocol import messages as m
 from dfs.protocol.messages.public import PublicBlock
-from dfs.protocol.values import TAG, Properties
+from dfs.protocol.values import TAG, LockMode, Properties
 
 NO_SETTINGS = {"", "list-type", "versions", "uploads", "delete", "events"}
 """The sub-resources of a bucket that list or change its objects."""
@@ -105,7 +105,7 @@ class TableTests(MirrorCase):
         """Each setting is given back with its value, or is named."""
         self.set_all()
         self.round()
-        self.mirror("restore dfs:b dfs:c --from admin")
+        self.mirror("restore dfs:b dfs:c --from admin --without-locks")
         named = [row.title for row in STORED if row.mirror is Fate.NAMED] + [table.ENCRYPTION.title]
         self.assertIn(f"you must set yourself: {', '.join(named)}", self.out.getvalue() + self.errors.getvalue())
         self.assertEqual(self.present("c/"), {row.title for row in STORED} - set(named))
@@ -128,6 +128,22 @@ class TableTests(MirrorCase):
         self.round()
         self.mirror("restore dfs:b dfs:c --from admin")
         self.assertIs(self.stored("c/").settings.versioning, m.Versioning.SUSPENDED)
+
+    def test_restore_of_locked_files(self):
+        """It is refused until the folder locks each file that arrives."""
+        for folder in "a/", "c/":
+            self.do(self.fs.versions.enable(folder))
+            self.do(self.fs.versions.set_locking(folder))
+        self.round()
+        for folder in "c", "d":
+            self.assertRaises(PreconditionFailed, self.mirror, f"restore dfs:b dfs:{folder} --from admin")
+            self.assertEqual(self.tree(f"{folder}/"), {})
+
+        self.do(self.fs.versions.set_locking("c/", m.Locking(LockMode.GOVERNANCE, 86_400_000)))
+        self.mirror("restore dfs:b dfs:c --from admin")
+        self.assertIn("default lock of c/", self.out.getvalue() + self.errors.getvalue())
+        version_id = self.do(self.fs.stat("c/kept")).version_id
+        self.assertRaises(Locked, self.do, self.fs.versions.erase("c/kept", version_id))
 
     def test_restore_into_a_public_folder(self):
         """It is refused, unless the mirrored folder was as public."""
