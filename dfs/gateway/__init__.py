@@ -8,7 +8,9 @@ sso/         STS, and signing in with OpenID Connect
 console/     the web console and the metrics
 notify/      notifications of problems, by webhook or command
 spread/      further processes for a busy gateway of `dfs serve`
-origin       the address of a client, also behind a proxy
+origin       the address and the scheme of a client, also behind a proxy
+facts        what policies and the audit log are told of a request
+unknown_proxies  the proxies that --trusted-proxy does not name, for status
 refusals     wrong secrets: told to the audit log, and slowed
 probes       /health
 services     what both are given: the configuration and a client of the cluster

@@ -31,11 +31,13 @@ from twisted.logger import Logger
 from dfs.client.concurrency import pause
 from dfs.codec.record import record
 from dfs.gateway.memory import ALLOWANCE, Memory, Share, busy
+from dfs.gateway.origin import Origin, Route, origin_of
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
 from dfs.protocol.connection.bulk_transport import PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
+from dfs.runtime.address import Networks
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Column
 
@@ -74,7 +76,11 @@ class Response:
 @define
 class Exchange:
     """What is counted of one request.  The application names ``operation`` and ``error``; the status is 499 where the
-    client left before the answer."""
+    client left before the answer.
+
+    :ivar unknown_proxy: the address of a proxy that it came through, and that --trusted-proxy does not name.
+    :ivar has_key: it has shown a valid key.
+    """
 
     operation: str = ""
     status: int = 499
@@ -83,6 +89,8 @@ class Exchange:
     first_byte: float = 0.0
     received: int = 0
     sent: int = 0
+    unknown_proxy: str = ""
+    has_key: bool = False
 
 
 @record
@@ -98,8 +106,7 @@ class Request:
     path: str
     query: dict[str, str]
     headers: dict[str, str]
-    secure: bool
-    peer: str
+    origin: Origin
     body: Callable[[], AsyncIterator[bytes]]
     share: Share
     exchange: Exchange = Factory(Exchange)
@@ -164,6 +171,7 @@ class HttpServer:
 
     :param finished: hears of each request after its last byte.
     :param memory: what all connections may hold together.
+    :param proxies: those whose word on the origin of a request is believed.
     :ivar hand_over: gets each new connection and whether it is for TLS, and says whether another process has taken it.
     :ivar shed: so many connections are closed after their next response, so that their clients connect anew.
     """
@@ -174,7 +182,9 @@ class HttpServer:
         respond: Callable[[Request], Awaitable[Response]],
         finished: Callable[[Exchange], None],
         memory: Memory | None = None,
+        proxies: Networks = (),
     ) -> None:
+        self.proxies = proxies
         self.memory = memory or Memory(runtime.reactor)
         self.runtime, self.respond, self.finished = runtime, respond, finished
         self.connections: set[HttpConnection] = set()
@@ -362,6 +372,7 @@ class HttpConnection(protocol.Protocol):
         finally:
             if self.share.held and (keeps_alive is None or exchange.status >= 400):
                 server.collect()
+            exchange.has_key = self.share.is_trusted
             server.end(request)
             exchange.seconds = self._reactor.seconds() - began
             server.finished(exchange)
@@ -399,7 +410,8 @@ class HttpConnection(protocol.Protocol):
             path, query = unquote(raw_path, errors="strict"), parse_query(raw_query)
         except UnicodeDecodeError:
             raise HttpError(400, "the address is not percent-encoded UTF-8") from None
-        exchange = Exchange()
+        origin = origin_of(self._peer, self._tls is not None, head.headers, self._server.proxies)
+        exchange = Exchange(unknown_proxy=origin.proxy if origin.route is Route.UNKNOWN_PROXY else "")
 
         async def body() -> AsyncIterator[bytes]:
             await self._continue()
@@ -409,8 +421,7 @@ class HttpConnection(protocol.Protocol):
                     exchange.received += len(piece)
                     yield piece
 
-        method, headers, secure, share = head.method, head.headers, self._tls is not None, self.share
-        return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, share, exchange)
+        return Request(head.method, raw_path, raw_query, path, query, head.headers, origin, body, self.share, exchange)
 
     async def _parsed(self, step: Callable[[], T | None]) -> T:
         """Receive until this step of the parser gives something."""

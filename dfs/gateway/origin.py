@@ -1,43 +1,99 @@
-"""Where a request comes from: the facts that conditions and the audit log know of it."""
+"""Decides where a request comes from: its client's address, and whether the client used HTTPS.  Pure.
+
+Policies, the audit log, the limit on wrong secrets and links all read the one :class:`Origin` of a request.  Nothing
+else sees the address of the connection, so nothing can take a proxy for its client.
+
+=============================  ==============================  ================================
+the connection is from         address                         scheme
+=============================  ==============================  ================================
+a client                       of the connection               of the connection
+a proxy in --trusted-proxy     X-Forwarded-For, or not known   X-Forwarded-Proto, or not known
+any other proxy                not known                       not known
+=============================  ==============================  ================================
+
+A proxy that is not named shows itself by its headers.  A client that sends such a header gains nothing, because what
+is not known fails in an Allow and holds in a Deny.  A proxy that adds no header cannot be told from a client.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from enum import Enum, auto
 from functools import lru_cache
 from ipaddress import ip_address
 
-from attrs import evolve
+from attrs import frozen
 
-from dfs.gateway.http import Request
-from dfs.protocol.messages import Facts
-from dfs.protocol.messages.users import MAX_HEADER
 from dfs.runtime.address import Networks
 
-HEADERS = ("referer", "user-agent")
 MAX_HOPS = 16
+PROXY_HEADERS = frozenset({
+    "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "x-real-ip", "forwarded", "via", "cf-connecting-ip",
+    "true-client-ip",
+})  # fmt: skip
 
 
-def facts_of(request: Request, access_key: str = "") -> Facts:
-    """:param access_key: as the client wrote it."""
-    get, most = request.headers.get, MAX_HEADER // 2  # a character of Latin-1 may take two bytes
-    referer, user_agent = get("referer", "")[:most], get("user-agent", "")[:most]
-    return Facts(address_of(request), request.secure, access_key, referer, user_agent)
+class Route(Enum):
+    DIRECT = auto()
+    NAMED_PROXY = auto()
+    UNKNOWN_PROXY = auto()
 
 
-def address_of(request: Request) -> str:
-    return request.peer.removeprefix("::ffff:").partition("%")[0]
+@frozen
+class Origin:
+    """Where a request comes from.
+
+    :ivar address: of the client; "" if it is not known.
+    :ivar scheme: "http" or "https", as the client used it; "" if it is not known.
+    :ivar proxy: the address of the proxy that connected; "" for a direct request.
+    """
+
+    route: Route
+    address: str = ""
+    scheme: str = ""
+    proxy: str = ""
+
+    @property
+    def advice(self) -> str:
+        """Why the address or the scheme is not known, and what to change.  Empty if both are known."""
+        if self.route is Route.UNKNOWN_PROXY:
+            return (
+                f"the request came through a proxy at {self.proxy}, so a policy cannot know its address or whether it"
+                f" used HTTPS; if that proxy is yours, start dfs with --trusted-proxy {self.proxy}"
+            )
+        if self.address and self.scheme:
+            return ""
+        header = "X-Forwarded-Proto" if self.address else "X-Forwarded-For"
+        return f"a policy cannot know where the request came from: --trusted-proxy {self.proxy} sent no usable {header}"
 
 
-def behind_proxies(request: Request, proxies: Networks) -> Request:
-    """The request as the first trusted proxy got it.  Each proxy appends to X-Forwarded-For, so all that stands before
-    the last untrusted address is that client's own claim."""
-    if not _is_trusted(address_of(request), proxies):
-        return request
-    peer = request.peer
-    for word in reversed(request.headers.get("x-forwarded-for", "").rsplit(",", MAX_HOPS)[-MAX_HOPS:]):
-        if word.strip() and not _is_trusted(peer := _address(word.strip()), proxies):
+def origin_of(peer: str, is_tls: bool, headers: Mapping[str, str], proxies: Networks) -> Origin:
+    """Decide the origin of a request that came on a connection from the address ``peer``."""
+    direct = _direct(peer, is_tls)
+    if proxies and _is_trusted(direct.address, proxies):
+        client = _forwarded_for(headers.get("x-forwarded-for", ""), proxies)
+        scheme = headers.get("x-forwarded-proto", "").rpartition(",")[2].strip().lower()
+        return Origin(Route.NAMED_PROXY, client, scheme if scheme in ("http", "https") else "", direct.address)
+    if PROXY_HEADERS.isdisjoint(headers):
+        return direct
+    return Origin(Route.UNKNOWN_PROXY, proxy=direct.address)
+
+
+@lru_cache(1024)
+def _direct(peer: str, is_tls: bool) -> Origin:
+    return Origin(Route.DIRECT, peer.removeprefix("::ffff:").partition("%")[0], "https" if is_tls else "http")
+
+
+def _forwarded_for(header: str, proxies: Networks) -> str:
+    """The client of the first trusted proxy, or "".  Each proxy appends to the header, so all that stands before the
+    last untrusted address is that client's own claim."""
+    hops = [word.strip() for word in header.rsplit(",", MAX_HOPS) if word.strip()]
+    address = ""
+    for hop in reversed(hops):
+        address = _address(hop)
+        if not _is_trusted(address, proxies):
             break
-    scheme = request.headers.get("x-forwarded-proto", "").rpartition(",")[2].strip().lower()
-    return evolve(request, peer=peer, secure=scheme == "https" if scheme else request.secure)
+    return address
 
 
 @lru_cache(1024)
@@ -46,7 +102,7 @@ def _is_trusted(address: str, proxies: Networks) -> bool:
 
 
 def _address(text: str) -> str:
-    """Some proxies add the port.  What is no address gives "", which conditions take as not known."""
+    """The IP address in a header, without the port that some proxies add.  What is no address gives ""."""
     host = text.partition(":")[0] if text.count(":") == 1 else text.removeprefix("[").partition("]")[0]
     try:
         return str(ip_address(host.removeprefix("::ffff:").partition("%")[0]))

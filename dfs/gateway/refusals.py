@@ -1,7 +1,8 @@
 """What a gateway refuses by itself: it tells the audit log, and slows an address that sends wrong secrets.
 
 No key is ever locked, since anybody could then shut its owner out.  Many clients may share an address.  So only the
-wrong answers wait, unless the address is guessing on many connections at once.
+wrong answers wait, unless the address is guessing on many connections at once.  The clients of a proxy whose
+addresses are not known are told apart by the key that they try.
 """
 
 from __future__ import annotations
@@ -16,7 +17,6 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.gateway.http import Request
-from dfs.gateway.origin import address_of
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import GatewayRefusal
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
@@ -40,6 +40,12 @@ class _Guesser:
     burst_began: float = 0.0
 
 
+def _guesser_of(request: Request, access_key: str) -> str:
+    """The name under which wrong secrets are counted."""
+    origin = request.origin
+    return origin.address or f"{origin.proxy} {access_key[:MAX_CHOSEN]}"
+
+
 class Refusals:
     """:param client: gives the gateway's own."""
 
@@ -50,23 +56,24 @@ class Refusals:
         self._timer: IDelayedCall | None = None
         self._guessers: dict[str, _Guesser] = {}
 
-    async def before_secret(self, request: Request) -> None:
+    async def before_secret(self, request: Request, access_key: str) -> None:
         """Await this before a secret is checked."""
-        guesser = self._guessers.get(address_of(request)) if self._guessers else None
+        guesser = self._guessers.get(_guesser_of(request, access_key)) if self._guessers else None
         if guesser and guesser.burst > FLOOD and self._reactor.seconds() < guesser.last + DELAY:
             await pause(self._reactor, DELAY)
 
     async def wrong_secret(self, request: Request, access_key: str, outcome: str) -> None:
         """Await this before the refusal is sent."""
         self.note(request, "", access_key, "", outcome)
-        address, now = address_of(request), self._reactor.seconds()
-        guesser = self._guessers.pop(address, None)
+        name = _guesser_of(request, access_key)
+        now = self._reactor.seconds()
+        guesser = self._guessers.pop(name, None)
         if guesser is None or now > guesser.last + FORGET_AFTER:
             guesser = _Guesser()
         if now > guesser.burst_began + DELAY and (guesser.burst <= FLOOD or now > guesser.last + 2 * DELAY):
             guesser.burst, guesser.burst_began = 0, now
         guesser.count, guesser.burst, guesser.last = guesser.count + 1, guesser.burst + 1, now
-        self._guessers[address] = guesser
+        self._guessers[name] = guesser
         if len(self._guessers) > MAX_ADDRESSES:
             del self._guessers[next(iter(self._guessers))]
         if guesser.count > FREE_TRIES:
@@ -74,7 +81,7 @@ class Refusals:
 
     def note(self, request: Request, user: str, access_key: str, name: str, outcome: str, reason: str = "") -> None:
         """:param user: "" unless the signature was right."""
-        texts = cut(access_key, MAX_CHOSEN), address_of(request), request.exchange.operation or "Login"
+        texts = cut(access_key, MAX_CHOSEN), request.origin.address, request.exchange.operation or "Login"
         refusal = GatewayRefusal(user, *texts, cut(name, MAX_NAME), outcome, cut(reason, MAX_REASON_TEXT), 0)
         if refusal in self._unreported or len(self._unreported) < MAX_REPORTED:
             self._unreported[refusal] += 1

@@ -21,7 +21,6 @@ from dfs.gateway.minio import api as minio
 from dfs.gateway.minio import metrics
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
-from dfs.gateway.origin import behind_proxies
 from dfs.gateway.probes import Probes, is_probe
 from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
@@ -53,7 +52,8 @@ class Gateway(Service):
         waited: Callable[[], float] = float,
     ) -> None:
         self.services = Services(config, runtime, ledger)
-        self.services.http = http = HttpServer(runtime, self.respond, self._finished, self.services.memory)
+        http = HttpServer(runtime, self.respond, self._finished, self.services.memory, config.trusted_proxies)
+        self.services.http = http
         self.ports: list[Any] = []
         self._tls = certificate.context if certificate else None
         self._ledger = ledger = self.services.ledger
@@ -73,8 +73,6 @@ class Gateway(Service):
             self._s3.forget_buckets()
             self.services.forget_policies()
             self.services.forget_signing_keys()
-        if self.services.config.trusted_proxies:
-            request = behind_proxies(request, self.services.config.trusted_proxies)
         if (site := self.services.config.site_of(request.headers.get("host", ""))) is not None:
             return await self._s3.visit(request, site)
         if request.path[:7] == "/minio/" and minio.ADMIN_PATH.match(request.path):

@@ -72,6 +72,10 @@ CURES = {
         "Check the provider. If its addresses have changed, run `dfs sso add` again.",
         "Keys, and those who are signed in, are not affected.",
     ),
+    ProblemKind.UNKNOWN_PROXY: Advice(
+        "Name only a proxy of your own: it may speak for any address.",
+        "Until then its clients have no address in the audit log, and a policy by address or by HTTPS refuses them.",
+    ),
     ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
     ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
     ProblemKind.EXPOSED_FOLDER: Advice(

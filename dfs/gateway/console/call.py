@@ -25,6 +25,7 @@ from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
+from dfs.runtime.address import is_http_url
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
@@ -119,8 +120,14 @@ def _json(text: str | bytes) -> object:
 
 
 def endpoint(services: Services, request: Request) -> str:
-    """The gateway's address as users reach it."""
-    return services.config.external_url or f"{'https' if request.secure else 'http'}://{request.headers.get('host')}"
+    """The gateway's URL as this user reaches it.  Where that is not known it is "", and the page takes its own."""
+    if services.config.external_url:
+        return services.config.external_url
+    page = request.headers.get("origin", "")  # a browser sends it with each POST
+    if is_http_url(page):
+        return page
+    scheme = request.origin.scheme
+    return f"{scheme}://{request.headers.get('host')}" if scheme else ""
 
 
 async def within(services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:

@@ -22,6 +22,7 @@ from dfs.client.health.room import used_space
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
+from dfs.gateway.unknown_proxies import UnknownProxies
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
 from dfs.runtime.address import Address
@@ -46,7 +47,8 @@ class Reporter:
         self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
-        services.observers.append(self._count)
+        self._proxies = UnknownProxies(services.runtime.reactor.seconds)
+        services.observers += [self._count, self._proxies.observe]
 
     def start(self, addresses: Sequence[Any]) -> None:
         """:param addresses: where the gateway listens; that of HTTPS comes last."""
@@ -93,9 +95,17 @@ class Reporter:
                 in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            await monitor.report(
-                ReportGateway(self.name, self._url, metrics, stopping, self._local_url, self._outages(), platform())
+            report = ReportGateway(
+                self.name,
+                self._url,
+                metrics,
+                stopping,
+                self._local_url,
+                self._outages(),
+                platform(),
+                self._proxies.recent(),
             )
+            await monitor.report(report)
             if not stopping:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 

@@ -22,8 +22,8 @@ from dfs.gateway.console.call import Call, Document, argument, endpoint, read_js
 from dfs.gateway.console.cluster import growth, health, notifications
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import HttpError, Request, Response
-from dfs.gateway.origin import facts_of
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.services import Services
 from dfs.gateway.sso.directory import Directory
@@ -134,12 +134,15 @@ def _json(document: Document | None, headers: dict[str, str] | None = None) -> R
     return Response(200, {"Content-Type": "application/json", **(headers or {})}, json.dumps(document or {}).encode())
 
 
-def _refusal(error: Exception) -> Response:
+def _refusal(error: Exception, advice: str = "") -> Response:
     status = error.status if isinstance(error, HttpError | S3Error) else 400
     if isinstance(error, DFSError):
         status = STATUSES.get(type(error)) or translate(error).status
     headers = {"Content-Type": "text/plain; charset=utf-8", **HEADERS}
-    return Response(status, headers, f"{sentence_of(error)}\n".encode())
+    message = sentence_of(error)
+    if advice and isinstance(error, DFSError) and status == 403:
+        message += f" Also, {advice}."
+    return Response(status, headers, f"{message}\n".encode())
 
 
 async def _without_session(request: Request) -> object:
@@ -160,7 +163,7 @@ class Console:
         try:
             response = await self._route(request)
         except (HttpError, DFSError, S3Error, SettingError) as error:
-            return _refusal(error)
+            return _refusal(error, request.origin.advice)
         response.headers, response.refusal = HEADERS | response.headers, _refusal
         return response
 
@@ -224,11 +227,11 @@ class Console:
 
     async def _by_typed(self, request: Request, access_key: str, secret: str) -> Signer:
         """A long key stays out of the audit log: it is more likely a secret in the wrong field."""
-        await self._services.refusals.before_secret(request)
+        shown = access_key if len(access_key) <= 32 else ""
+        await self._services.refusals.before_secret(request, shown)
         try:
             return await self._sessions.by_secret(access_key, secret)
         except HttpError:
-            shown = access_key if len(access_key) <= 32 else ""
             await self._services.refusals.wrong_secret(request, shown, "PermissionDenied")
             raise
 

@@ -160,6 +160,7 @@ class Sessions:
         The header that sets the session cookie, or with None removes it.  Without a Path it goes to the console's API
         alone.
         """
-        secure = "; Secure" if request.secure or request.headers.get("origin", "").startswith("https:") else ""
+        is_https = request.origin.scheme == "https" or request.headers.get("origin", "").startswith("https:")
+        secure = "; Secure" if is_https else ""
         age = LIFETIMES["session"] if session else 0
         return {"Set-Cookie": f"{self._cookie}={session or ''}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"}

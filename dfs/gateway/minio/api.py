@@ -6,10 +6,10 @@ import re
 from collections.abc import Awaitable, Callable
 
 from dfs.client.iam.document import BadPolicy
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request, Response
 from dfs.gateway.minio import cluster, groups, keys, policies, users
 from dfs.gateway.minio.call import AdminCall, AdminError, plain
-from dfs.gateway.origin import facts_of
 from dfs.gateway.s3.auth.authentication import sender_of
 from dfs.gateway.s3.auth.signature_v2 import is_in_header
 from dfs.gateway.s3.errors import S3Error, translate

@@ -59,6 +59,8 @@ class Evidence:
                 return True
             case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
                 return True
+            case ProblemKind.UNKNOWN_PROXY:
+                return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True
             case ProblemKind.TOO_FEW_DISKS:

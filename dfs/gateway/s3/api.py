@@ -11,8 +11,8 @@ from twisted.logger import Logger
 
 from dfs.client.admin.users import principal_of
 from dfs.client.s3_metadata import header_value
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request, Response
-from dfs.gateway.origin import facts_of
 from dfs.gateway.s3 import (
     buckets,
     checksums,
@@ -320,5 +320,8 @@ def _refusal(request: Request, headers: dict[str, str], cause: S3Error | DFSErro
     if error.status >= 500 and error.code != "NotImplemented":
         what = f"{request.exchange.operation} {request.raw_path}"  # never the query, which may hold a signature
         _log.warn("{what} failed, request {id}: {error}", what=what, id=request_id, error=str(error))
-    elements = {"Code": error.code, "Message": str(error), **error.details, "RequestId": request_id}
+    message = str(error)
+    if error.code == "AccessDenied" and request.origin.advice:
+        message += f". Also, {request.origin.advice}"
+    elements = {"Code": error.code, "Message": message, **error.details, "RequestId": request_id}
     return answer("Error", elements, headers | error.headers, error.status)

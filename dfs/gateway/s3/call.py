@@ -165,12 +165,13 @@ class Call:
 
     @property
     def location(self) -> str:
-        """The object's address."""
+        """The object's URL.  It is only a path if the scheme that the client used is not known."""
         config, host = self.services.config, self.headers.get("host", "")
         if config.external_url:
             return f"{config.external_url}/{quote(self.name)}"
         path = self.key if config.bucket_of(host) else self.name
-        return f"{'https' if self.request.secure else 'http'}://{host}/{quote(path)}"
+        scheme = self.request.origin.scheme
+        return f"{scheme}://{host}/{quote(path)}" if scheme else f"/{quote(path)}"
 
     @property
     def headers(self) -> dict[str, str]:

@@ -10,8 +10,8 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from dfs.client.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Response
-from dfs.gateway.origin import facts_of
 from dfs.gateway.s3.auth.actions import may_see_tags, tagged
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp

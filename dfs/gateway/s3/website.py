@@ -13,7 +13,7 @@ from attrs import evolve
 
 from dfs.client.names import is_bucket_name
 from dfs.client.s3_metadata import WEBSITE_ERROR, WEBSITE_INDEX, checked
-from dfs.gateway import origin
+from dfs.gateway import facts
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
@@ -62,7 +62,7 @@ async def visit(
     """:param s3: answers a request of S3 whose path names the bucket."""
 
     async def fetch(key: str, method: str = request.method, passed: tuple[str, ...] = ()) -> Response:
-        headers = {each: request.headers[each] for each in (*passed, *origin.HEADERS) if each in request.headers}
+        headers = {each: request.headers[each] for each in (*passed, *facts.HEADERS) if each in request.headers}
         path = f"/{name}/{key}"
         asked = evolve(request, method=method, path=path, raw_path=quote(path), raw_query="", query={}, headers=headers)
         request.exchange.error = ""

@@ -176,7 +176,7 @@ class First:
 
         share = Share(self._http.memory)
         place = asked.raw_path, asked.raw_query, asked.path, asked.query
-        request = Request(asked.method, *place, asked.headers, asked.secure, asked.peer, body, share)
+        request = Request(asked.method, *place, asked.headers, asked.origin, body, share)
         self._http.in_flight += 1
         try:
             response = await self._http.respond(request)

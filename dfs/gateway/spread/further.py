@@ -79,7 +79,7 @@ class Further:
         number = next(self._numbers)
         answer = self._questions[number] = Deferred(lambda _: self._forget(number))
         place = request.raw_path, request.raw_query, request.path, request.query
-        self._link.send(Question(number, request.method, *place, request.headers, request.secure, request.peer, body))
+        self._link.send(Question(number, request.method, *place, request.headers, request.origin, body))
         return await answer.addTimeout(PATIENCE, self._reactor).addErrback(_first_is_away)
 
     def _forget(self, number: int) -> None:

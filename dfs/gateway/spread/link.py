@@ -21,6 +21,7 @@ from twisted.internet.protocol import Factory
 from twisted.protocols.basic import Int32StringReceiver
 
 from dfs.gateway.http import Exchange, HttpServer
+from dfs.gateway.origin import Origin
 from dfs.gateway.spread.balance import Load
 from dfs.runtime.ledger import Column
 
@@ -64,8 +65,7 @@ class Question:
     path: str
     query: dict[str, str]
     headers: dict[str, str]
-    secure: bool
-    peer: str
+    origin: Origin
     body: bytes
 
 

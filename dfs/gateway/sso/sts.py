@@ -14,8 +14,8 @@ from dfs.client.admin.users import key_wish
 from dfs.client.api import Client
 from dfs.client.iam.document import BadPolicy, PolicyTooLarge
 from dfs.client.oidc.claims import person_of
+from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request, Response, parse_query
-from dfs.gateway.origin import facts_of
 from dfs.gateway.s3 import documents
 from dfs.gateway.s3.auth.authentication import sender_to_sts
 from dfs.gateway.s3.errors import S3Error, number, translate

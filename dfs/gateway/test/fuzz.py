@@ -60,7 +60,7 @@ def link_of(target, method="PUT", headers=()):
     """Raises S3Error, UnicodeDecodeError."""
     path, _, query = target.partition("?")
     return read_link(
-        Request(method, path, query, path, parse_query(query), dict(headers), False, "", None, None), "PutObject", 0
+        Request(method, path, query, path, parse_query(query), dict(headers), None, None, None), "PutObject", 0
     )
 
 

@@ -5,11 +5,13 @@ from types import SimpleNamespace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.gateway.origin import Origin, Route
 from dfs.gateway.refusals import REPORT_AFTER, Refusals
 from dfs.protocol.errors import Unavailable
 from dfs.runtime.errors import SettingError
 
-REQUEST = SimpleNamespace(peer="10.0.0.1", exchange=SimpleNamespace(operation="GetObject"))
+ORIGIN = Origin(Route.DIRECT, "10.0.0.1", "http")
+REQUEST = SimpleNamespace(origin=ORIGIN, exchange=SimpleNamespace(operation="GetObject"))
 
 
 class ReportTests(SynchronousTestCase):

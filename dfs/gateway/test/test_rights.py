@@ -14,6 +14,7 @@ from dfs.client.errors import FileGone
 from dfs.gateway import refusals
 from dfs.gateway.minio.api import PREFIX
 from dfs.gateway.minio.sealing import Seal
+from dfs.gateway.refusals import DELAY, FREE_TRIES
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.gateway.test.test_http import Socket
@@ -22,7 +23,9 @@ from dfs.metaserver.access import own_keys
 from dfs.metaserver.access.audit import COUNTING
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
+from dfs.protocol.connection.connection import Connection
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
+from dfs.protocol.messages import table
 
 ANN, DENIED = ("ann", "ann-secret"), "AccessDenied"
 OFFICE = {"IpAddress": {"aws:SourceIp": "10.5.0.0/16"}}
@@ -63,6 +66,26 @@ class RightsCase(GatewayCase):
         return self.do(self.users.audit(**filters))
 
 
+def at_level_7(call):
+    """Connection.call, as if each peer had said that it has level 7."""
+
+    def older(connection, *arguments, **options):
+        connection.peer = evolve(connection.peer, level=7)
+        return call(connection, *arguments, **options)
+
+    return older
+
+
+def refusing_level_8(decode):
+    def older(code, body):
+        message = decode(code, body)
+        if isinstance(message, m.AsUser) and message != table.for_level(message, 7):
+            raise BadRequest("bytes follow the message")
+        return message
+
+    return older
+
+
 class ConditionTests(RightsCase):
     def test_addresses(self):
         """Only a proxy that the owner has named can speak for another address, or for HTTPS."""
@@ -79,6 +102,69 @@ class ConditionTests(RightsCase):
         ):
             headers = self.signed("GET", "/box/a", {"X-Forwarded-For": forwarded, "X-Forwarded-Proto": scheme}, ANN)
             self.assertEqual(self.ask("GET", "/box/a", headers=headers).status, status, (self.address, forwarded))
+
+    def test_unknown_origin(self):
+        """What a proxy hides fails in an Allow and holds in a Deny, though the proxy's own address would pass."""
+        local = {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}
+        elsewhere = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}
+        plain = {"Bool": {"aws:SecureTransport": False}}
+        secure = {"Bool": {"aws:SecureTransport": True}}
+        self.ann(statement("*", "*"))
+        for statements in (
+            [statement("*", "*", Condition=local)],
+            [statement("*", "*", Condition=plain)],
+            [statement("*", "*"), statement("*", "*", effect="Deny", Condition=elsewhere)],
+            [statement("*", "*"), statement("*", "*", effect="Deny", Condition=secure)],
+        ):
+            self.do(self.users.set_policy("p", policy(*statements).encode()))
+            signed = self.signed("GET", "/box/a", keys=ANN)
+            self.address = "10.5.0.1"
+            self.assertEqual(self.ask("GET", "/box/a", headers=signed).status, 200)
+            for self.address, forwarded in ("10.5.0.1", {"X-Real-IP": "192.0.2.1"}), ("10.9.0.1", {}):
+                answer = self.ask("GET", "/box/a", headers=signed | forwarded)
+                self.assertEqual(answer.status, 403, (statements, self.address))
+                self.assertIn(f"--trusted-proxy {self.address}".encode(), answer.content)
+
+    def test_status_names_an_unknown_proxy(self):
+        """It prints the flag, but not for a public address without a key.  The audit log does not blame the proxy."""
+        reporter = self.gateway._reporter
+        reporter.name = "gateway:9000"
+        wrong = self.signed("GET", "/box/a", keys=(self.keys[0], "wrong"))
+        for self.address in "10.5.0.1", "8.8.8.8", "10.9.0.1":
+            self.ask("GET", "/box/a", headers=wrong | {"X-Forwarded-Proto": "https"})
+        for _ in range(2):  # each report brings the alarms of the one before up to date
+            self.do(reporter._report())
+        problems = self.do(self.fs.monitor.health()).problems
+        (problem,) = (each for each in problems if each.kind == m.ProblemKind.UNKNOWN_PROXY)
+        self.assertIn("`--trusted-proxy 10.5.0.1`", problem.summary)
+        lines = repr(self.audit())
+        self.assertIn("SignatureDoesNotMatch", lines)
+        self.assertNotIn("10.9.0.1", lines)
+
+    def test_wrong_secrets_behind_an_unknown_proxy(self):
+        """A client that guesses one key does not slow another client of the same proxy."""
+
+        def seconds(access_key):
+            began = self.clock.seconds()
+            self.ask("GET", "/box/a", headers=self.signed("GET", "/box/a", {"Via": "1.1 proxy"}, (access_key, "wrong")))
+            return self.clock.seconds() - began
+
+        self.assertGreaterEqual([seconds("guessed") for _ in range(FREE_TRIES + 1)][-1], DELAY)
+        self.assertLess(seconds("mistyped"), DELAY)
+
+    def test_links_behind_an_unknown_proxy(self):
+        """A link has the address of the page that asked for it, or is left for the page to complete."""
+        console = self.console(self.keys)
+        for page, start in ({"Origin": "https://s3.example.org"}, "https://s3.example.org/_share/"), ({}, "/_share/"):
+            answer = console("POST share", {"name": "box/a", "seconds": 60}, page | {"X-Forwarded-Proto": "https"})
+            self.assertIn(f'"link": "{start}'.encode(), answer.content)
+
+    def test_older_leader(self):
+        """A leader of level 7 is sent no field that it would refuse."""
+        self.patch(Connection, "call", at_level_7(Connection.call))
+        self.patch(table, "decode", refusing_level_8(table.decode))
+        headers = self.signed("GET", "/box/a", {"X-Forwarded-For": "192.0.2.1"})
+        self.assertEqual(self.ask("GET", "/box/a", headers=headers).status, 200)
 
     def test_every_door(self):
         """A condition holds in the console and for dfs's own clients too.  An older gateway, which sends no facts, gets

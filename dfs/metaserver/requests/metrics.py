@@ -21,7 +21,7 @@ from dfs.protocol.messages import (
     ProblemKind,
     ReportGateway,
 )
-from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
+from dfs.protocol.messages.metrics import MAX_GATEWAYS, MAX_PROXIES, GatewayInfo
 from dfs.protocol.messages.trends import SPACE_HOURS, GetTrends, RecordSpace, SpaceSample, Trends
 from dfs.protocol.values import NodeState
 
@@ -29,6 +29,15 @@ GATEWAY_SILENCE = 10.0
 """Seconds after its last report at which a gateway counts as silent."""
 GATEWAY_MEMORY = 86400.0
 """Seconds after which a silent gateway is forgotten, and its alarm ends."""
+
+
+def _proxy_alarms(reports: list[ReportGateway]) -> dict[str, str]:
+    """One alarm for all gateways, since they usually stand behind the same proxies."""
+    proxies = sorted({proxy for report in reports for proxy in report.unknown_proxies})[:MAX_PROXIES]
+    if not proxies:
+        return {}
+    flag = f"--trusted-proxy {','.join(proxies)}"
+    return {"": f"requests come through a proxy that is not named; if it is yours, start dfs with `{flag}`"}
 
 
 class MetricsRequests:
@@ -104,6 +113,8 @@ class MetricsRequests:
             if now - heard < GATEWAY_SILENCE
         }
         self._services.alarms.replace(ProblemKind.PROVIDER, outages)
+        reports = [self._gateways[each.name][1] for each in found if not each.is_silent]
+        self._services.alarms.replace(ProblemKind.UNKNOWN_PROXY, _proxy_alarms(reports))
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:

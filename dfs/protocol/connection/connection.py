@@ -303,6 +303,8 @@ class Connection(Protocol):
     def call(self, request: object, timeout: float) -> Deferred[object]:
         if self._port.closing:
             return fail(self._gone())
+        if self.peer.level < LEVEL:
+            request = wire.request_for_level(request, self.peer.level)
         try:
             return self._asked.ask(self._asked.new_id(), request, timeout)
         except DFSError as error:

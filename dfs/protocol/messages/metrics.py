@@ -17,6 +17,7 @@ MAX_OPERATIONS = 96
 MAX_CODES = 128
 MAX_GATEWAYS = 24
 MAX_ROUTES = 50
+MAX_PROXIES = 4
 
 Word = Annotated[str, Text(64)]
 
@@ -65,6 +66,7 @@ class ReportGateway:
     :ivar local_url: where clients on its own machine reach it: by HTTP, or at its external URL.
     :ivar outages: of the OpenID Connect providers that it cannot use.
     :ivar platform: "container" or "pod" if it runs in one.
+    :ivar unknown_proxies: the addresses of proxies that sent requests lately, and that --trusted-proxy does not name.
     """
 
     name: NodeName
@@ -74,6 +76,7 @@ class ReportGateway:
     local_url: Annotated[str, Text(1024), Since(5)] = ""
     outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(6)] = ()
     platform: Annotated[str, Text(16), Since(7)] = ""
+    unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(8)] = ()
 
 
 @record

@@ -63,6 +63,7 @@ class ProblemKind(enum.StrEnum):
     RETIRED_KEY = "retired-key"  # the server
     TOO_OLD = "too-old"  # the server; of a problem, none
     GATEWAY = "gateway"  # its name
+    UNKNOWN_PROXY = "unknown-proxy"  # none
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
     EVENTS_LOST = "events-lost"  # the top folder

@@ -467,6 +467,12 @@ def for_level(answer: object, level: int) -> object:
     return at_level(_CODECS[_CODES[type(answer)]].layout, answer, max(level, 4))
 
 
+def request_for_level(request: object, level: int) -> object:
+    """The request as it is sent to a server of this older level.  What a gateway reports loses the fields that the
+    server would refuse.  Any other request stays whole, because it would mean something else without them."""
+    return for_level(request, level) if isinstance(request, m.AsUser | m.ReportGateway) else request
+
+
 def decode(code: int, body: bytes) -> Any:
     """The message of ``code``.  Raises UnknownRequest for a code that is not in the table, BadRequest for bytes
     that are not exactly one such message."""

@@ -416,13 +416,18 @@ class SignatureChecked:
 
 @record
 class Facts:
-    """What conditions and the audit log know of a request.  ``access_key`` is as the client wrote it."""
+    """What conditions and the audit log know of a request.  ``access_key`` is as the client wrote it.
+
+    :ivar address: "" if it is not known.
+    :ivar has_unknown_scheme: a proxy hides whether the client used HTTPS.  ``is_secure`` is then False.
+    """
 
     address: Word = ""
     is_secure: bool = False
     access_key: AccessKey = ""
     referer: Annotated[str, Text(MAX_HEADER)] = ""
     user_agent: Annotated[str, Text(MAX_HEADER)] = ""
+    has_unknown_scheme: Annotated[bool, Since(8)] = False
 
 
 @record

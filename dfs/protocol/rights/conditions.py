@@ -51,7 +51,8 @@ def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
     found: dict[str, str | None] = {TIME: str(wall_ms / 1000), SECONDS: str(wall_ms // 1000), USER: user}
     if facts is None:
         return found | dict.fromkeys((ADDRESS, SECURE, REFERER, USER_AGENT))
-    found |= {ADDRESS: facts.address or None, SECURE: str(facts.is_secure).lower()}
+    found[ADDRESS] = facts.address or None
+    found[SECURE] = None if facts.has_unknown_scheme else str(facts.is_secure).lower()
     return found | {REFERER: facts.referer, USER_AGENT: facts.user_agent}
 
 

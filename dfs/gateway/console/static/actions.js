@@ -102,7 +102,8 @@ export const onlyHere = (address) => /^(127\.|localhost$|\[::1)/.test(new URL(ad
 export function share(name, title) {
   const spans = choice("The link ends after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);
   dialog(["Share ", named(title)], spans, "Make link", async ({ seconds }) => {
-    const { link, until } = await post("share", { name, seconds: Number(seconds) });
+    const { link: address, until } = await post("share", { name, seconds: Number(seconds) });
+    const link = new URL(address, location.href).href; // only a path, if the gateway does not know its own URL
     dialog(["Link to ", named(title)], [
       copyable(link),
       h("p", {}, `Whoever has it can download this file until ${date(until)}.`),

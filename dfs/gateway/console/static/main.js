@@ -50,6 +50,7 @@ async function route() {
 
 function enter(answer) {
   Object.assign(session, answer);
+  session.endpoint ||= location.origin; // behind a proxy the gateway may not know it
   fill($("user"), session.name, " · ", button("Keys", () => location.assign("#/keys"), "bare"), " · ",
     button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
   watchHealth();

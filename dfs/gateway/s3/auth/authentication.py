@@ -55,7 +55,7 @@ class _Proof:
         self._refusals, self._request, self._access_key = services.refusals, request, access_key
 
     async def __aenter__(self) -> None:
-        await self._refusals.before_secret(self._request)
+        await self._refusals.before_secret(self._request, self._access_key)
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if isinstance(error, S3Error) and error.code in ("InvalidAccessKeyId", "SignatureDoesNotMatch"):

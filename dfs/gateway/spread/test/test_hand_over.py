@@ -39,7 +39,7 @@ class Process:
             return await self.part.ask_first(request)
         if request.path == "/ask" and not self.http.admit_guest(request):
             return Response(503)
-        return Response(body=f"<{self.name} {request.peer}{(await request.read(9)).decode()}>".encode())
+        return Response(body=f"<{self.name} {request.origin.address}{(await request.read(9)).decode()}>".encode())
 
     def turn(self):
         self.reactor.callFromThread(lambda: None)  # so that it does not wait

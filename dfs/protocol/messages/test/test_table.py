@@ -57,6 +57,16 @@ class GoldenTests(SynchronousTestCase):
         older = wire.encode(wire.for_level(report, 5))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), "0000000005302e342e30")
 
+    def test_origin_of_level_8(self) -> None:
+        """What a gateway says of proxies follows the fields of level 7, and an older server is sent none of it."""
+        metrics = messages.Metrics(0, 0, 0, 0, 0, (), (), None)
+        for request, added in (
+            (messages.AsUser(None, 1, (), facts=messages.Facts(has_unknown_scheme=True)), "01"),
+            (messages.ReportGateway("g", "", metrics, platform="pod", unknown_proxies=("::1",)), "000100033a3a31"),
+        ):
+            older = wire.encode(wire.request_for_level(request, 7))
+            self.assertEqual(wire.encode(request).removeprefix(older).hex(), added)
+
     def test_cut_anywhere(self) -> None:
         """A message cut at any byte, or with one byte more, is refused by codec and declaration (S43)."""
         for (code, _), data in golden().items():

@@ -1,0 +1,18 @@
+"""Gathers what conditions and the audit log know of a request."""
+
+from __future__ import annotations
+
+from dfs.gateway.http import Request
+from dfs.protocol.messages import Facts
+from dfs.protocol.messages.users import MAX_HEADER
+
+HEADERS = ("referer", "user-agent")
+
+
+def facts_of(request: Request, access_key: str = "") -> Facts:
+    """The facts that go to the cluster with each call of this request.  ``access_key`` is as the client wrote it."""
+    limit = MAX_HEADER // 2  # a character of Latin-1 may take two bytes
+    referer = request.headers.get("referer", "")[:limit]
+    user_agent = request.headers.get("user-agent", "")[:limit]
+    origin = request.origin
+    return Facts(origin.address, origin.scheme == "https", access_key, referer, user_agent, not origin.scheme)
