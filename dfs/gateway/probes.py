@@ -25,6 +25,8 @@ STATUS = {"unavailable": 503, "needed": 412}
 
 def is_probe(request: Request) -> bool:
     """A signed request, or one with another query, is for S3: buckets may be called `health` and `minio`."""
+    if request.method == "OPTIONS":  # HAProxy's default check.  With an Origin it is a browser's preflight.
+        return "origin" not in request.headers and request.path in ("/", "*", *LIVE, *READY)
     if request.method not in ("GET", "HEAD") or "authorization" in request.headers:
         return False
     return (request.path, request.raw_query) == MAINTENANCE if request.raw_query else request.path in LIVE + READY
@@ -75,7 +77,7 @@ class Probes:
 
     async def respond(self, request: Request) -> Response:
         word = "ok"
-        if request.path in READY:
+        if request.path not in LIVE:
             word = await (self._maintenance if request.raw_query else self._ready).word()
         elif request.path == STARTED and not await self._is_prepared():
             word = "unavailable"

@@ -23,6 +23,7 @@ CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 _NAME = r"[-!#$%&'*+.^_`|~0-9a-zA-Z]+"
 _PLAIN = re.compile(rf"(GET|PUT|HEAD|POST|DELETE) (/[!-~]*) HTTP/1\.1\r\n((?:{_NAME}:[\t -~\x80-\xff]*\r\n)+)")
+_WHOLE_URL = re.compile(r"(?i:https?)://(?P<host>[^/?#@]+)(?P<rest>([/?].*)?)")
 _LENGTH = re.compile("[0-9]{1,18}")
 _FIELDS = re.compile(rf"(?:{_NAME}: [^\0\r\n]*\r\n)*")
 
@@ -64,6 +65,16 @@ def plain_head(content: bytes) -> Head | None:
         and _LENGTH.fullmatch(headers.get("content-length", "0"))
     )
     return Head(found[1], found[2], headers) if is_plain else None
+
+
+def _in_origin_form(head: Head) -> Head:
+    """Split a target that is a whole URL into its path and Host, which it overrides (RFC 9112, 3.2.2)."""
+    if (url := _WHOLE_URL.fullmatch(head.target)) is None:
+        return head
+    host = url["host"]
+    if head.headers.get("host") == host.removesuffix(":80").removesuffix(":443"):  # as the client has signed it
+        host = head.headers["host"]
+    return Head(head.method, "/" + url["rest"].removeprefix("/"), head.headers | {"host": host})
 
 
 class RequestParser:
@@ -113,7 +124,7 @@ class RequestParser:
         for raw_name, raw_value in event.headers:
             name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
             headers[name] = f"{headers[name]},{value}" if name in headers else value
-        return Head(event.method.decode(), event.target.decode("latin-1"), headers)
+        return _in_origin_form(Head(event.method.decode(), event.target.decode("latin-1"), headers))
 
     def piece(self) -> bytes | None:
         """The next bytes of the body, while ``in_body``.  The last piece may be empty."""

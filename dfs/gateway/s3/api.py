@@ -10,12 +10,10 @@ from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client.admin.users import principal_of
-from dfs.client.s3_metadata import header_value
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3 import (
     buckets,
-    checksums,
     cors,
     deletes,
     encryption,
@@ -30,8 +28,9 @@ from dfs.gateway.s3 import (
     versions,
     website,
 )
-from dfs.gateway.s3.auth import actions, signature_v2
+from dfs.gateway.s3.auth import actions
 from dfs.gateway.s3.auth.authentication import sender_of
+from dfs.gateway.s3.auth.links import headers_in_query
 from dfs.gateway.s3.auth.signature import LINK_PARAMETERS
 from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Buckets, Call
@@ -148,7 +147,6 @@ MAY_BE_EMPTY = (
 )  # fmt: skip
 """Any other parameter without a value is a subresource: ``DELETE /bucket?metrics`` must not delete the bucket."""
 
-EMPTY_CRC32 = (f"{checksums.HEADER}crc32", "AAAAAA==")  # SDKs put it into links for bodies that they do not know
 _log = Logger()
 
 
@@ -170,14 +168,10 @@ def route_of(request: Request, bucket: str, key: str) -> str:
 
 
 def _with_hoisted_headers(request: Request) -> Request:
-    """A link carries its x-amz- headers as parameters, and one of Signature Version 2 two more."""
+    """The request with the headers that its link has as parameters."""
     if LINK_PARAMETERS.issuperset(request.query):
         return request
-    pairs = [(name.lower(), value) for name, value in request.query.items()]
-    hoisted = {pair[0]: header_value(pair[1]) for pair in pairs if pair[0].startswith("x-amz-") and pair != EMPTY_CRC32}
-    if signature_v2.is_link(request):
-        content = {name: header_value(value) for name, value in pairs if name in signature_v2.CONTENT}
-        hoisted |= {name: value for name, value in content.items() if name not in request.headers}
+    hoisted = headers_in_query(request)
     return evolve(request, headers=request.headers | hoisted) if hoisted else request
 
 

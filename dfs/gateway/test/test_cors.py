@@ -44,3 +44,7 @@ class CorsTests(GatewayCase):
             self.assertRaises(BadRequest, allowing, [text])
         for name in ("none", "box/below", ""):
             self.assertRaises(FileNotFound, self.cluster.run, self.fs.folders.set_cors(name, OPEN_CORS))
+
+    def test_options_without_an_origin(self):
+        """At the root it is a load balancer's check, and no preflight."""
+        self.assertEqual([self.ask("OPTIONS", path).status for path in ("/", "/box/k")], [200, 400])

@@ -2,7 +2,10 @@
 
 import hmac
 from functools import reduce
+from hashlib import sha256
+from urllib.parse import quote
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.http import Request, parse_query
@@ -40,6 +43,20 @@ def follow(now=NOW, method="GET", path="/b/k", more="", external_url="https://ou
     verify(request, read_signature(request, now), KEY, external_url)
 
 
+def outcome_of_get(method, signed, arrived, query):
+    """Sign a link for ``method`` with the headers ``signed``, and verify a GET with the headers ``arrived``."""
+    signed = {"host": "inside"} | signed
+    signature = Signature("ID", "us-east-1", "20130524T000000Z", ";".join(sorted(signed)), "UNSIGNED-PAYLOAD")
+    query = "&".join(sorted(filter(None, [query, f"X-Amz-SignedHeaders={quote(signature.signed_headers)}"])))
+    digest = sha256(signature.canonical_request(method, "/b/k", query, signed)).hexdigest()
+    request = Request("GET", "/b/k", query, "/b/k", parse_query(query), {"host": "inside"} | arrived, None, None, None)
+    try:
+        verify(request, evolve(signature, value=signature.sign(KEY, "", digest)), KEY)
+    except S3Error as error:
+        return f"{error.code}: {error}"
+    return "served"
+
+
 class SignatureTests(SynchronousTestCase):
     def test_link(self):
         """Ours has the signature of the published one."""
@@ -63,6 +80,27 @@ class SignatureTests(SynchronousTestCase):
             ("SignatureDoesNotMatch", {"external_url": ""}),
         ]:
             self.assertEqual(self.assertRaises(S3Error, follow, **change).code, code, change)
+
+    def test_changes_on_the_way(self):
+        """What means the same is served.  Any other refusal names the change, and only a doubt blames the secret."""
+        length = {"content-length": "0"}
+        identity = {"accept-encoding": "identity"}
+        for method, signed, arrived, query, expected in (
+            ("GET", {"expect": "100-continue"}, {}, "", "served"),
+            ("GET", length, {}, "", "served"),
+            ("GET", length | identity, {"accept-encoding": "gzip"}, "", "served"),
+            ("GET", {"x-amz-acl": "private"}, {}, "x-amz-acl=private", "served"),
+            ("GET", {"cache-control": "no-cache"}, {}, "Cache-Control=no-cache", "served"),
+            ("HEAD", length, {}, "", "AccessDenied.*proxy_cache_convert_head"),
+            ("GET", {"host": "outside"}, {"x-forwarded-host": "outside"}, "", "AccessDenied.*Host"),
+            ("GET", {"range": "bytes=0-1"}, {}, "", "SignatureDoesNotMatch.*header range has not arrived"),
+            ("GET", {"range": "bytes=0-1"}, {}, "range=bytes%3D0-1", "SignatureDoesNotMatch.*range"),
+            ("GET", length, {"transfer-encoding": "chunked"}, "", "SignatureDoesNotMatch.*content-length"),
+            ("GET", length, {"content-length": "5"}, "", "SignatureDoesNotMatch.*secret"),
+            ("GET", {"x-amz-acl": "a"}, {"x-amz-acl": "b"}, "x-amz-acl=a", "SignatureDoesNotMatch.*secret"),
+            ("PUT", {}, {}, "", "SignatureDoesNotMatch.*secret"),
+        ):
+            self.assertRegex(outcome_of_get(method, signed, arrived, query), expected, (method, signed, arrived))
 
     def test_chunks(self):
         """Wherever the network cuts the framing."""

@@ -66,6 +66,16 @@ class RequestTests(SynchronousTestCase):
         finally:
             patch.restore()
 
+    def test_whole_url(self):
+        """A target that is a whole URL gives the path and the host."""
+        for url, expected in (
+            (b"http://h:9000/a?b", ("/a?b", "h:9000")),
+            (b"HTTP://other?b", ("/?b", "other")),
+            (b"http://h:80//a", ("//a", "h")),
+        ):
+            head = RequestParser(b"GET %b HTTP/1.1\r\nHost: h\r\n\r\n" % url).head()
+            self.assertEqual((head.target, head.headers["host"]), expected)
+
     def test_plain(self):
         """An ordinary upload does not need h11."""
         self.patch(wire, "h11", None)

@@ -10,6 +10,7 @@ from attrs import evolve, field, frozen
 
 from dfs.gateway.http import Request
 from dfs.gateway.s3.auth import signature_v2
+from dfs.gateway.s3.auth.links import is_v2_link
 from dfs.gateway.s3.auth.signature import (
     UNSIGNED,
     Signature,
@@ -71,7 +72,7 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
     """A guest where nothing is signed.  Raises S3Error."""
     now = services.runtime.wall_time()
     external_url = "" if hosted_bucket else services.config.external_url  # a host that names the bucket is signed
-    if signature_v2.is_link(request):
+    if is_v2_link(request):
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
         access_key = _or_token(services, link.access_key, request.query, request.headers)
         async with _Proof(services, request, link.access_key):

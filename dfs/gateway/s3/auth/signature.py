@@ -17,6 +17,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from dfs.codec.record import record
 from dfs.gateway.http import Request
+from dfs.gateway.s3.auth.proxy_changes import METHOD, Candidate, Fields, candidates, missing_headers
 from dfs.gateway.s3.errors import S3Error
 
 ALGORITHM = "AWS4-HMAC-SHA256"
@@ -166,23 +167,38 @@ def check_time(signed_at: float, now: float, expires: str | None) -> None:
 
 def verify(request: Request, signature: Signature, key: bytes, external_url: str = "") -> None:
     """
-    Verify a Version 4 signature.  Raises S3Error, which shows the canonical request, so that a user can find what a
-    proxy changed.
+    Verify a Version 4 signature, allowing for what a proxy may change.  Raises S3Error, which shows the canonical
+    request, so that a user can find what else was changed.
     """
-    tried = []
-    for host, path in _addresses(request, external_url):
-        headers = {"expect": "100-continue", **request.headers, "host": host}  # proxies drop Expect
-        for query in _canonical_queries(request.parameters):
-            tried.append(signature.canonical_request(request.method, path, query, headers))
-            if _same(signature.sign(key, "", sha256(tried[-1]).hexdigest()), signature.value):
+    signed = signature.signed_headers.split(";")
+    tried: list[Candidate] = []
+    for candidate in candidates(request, signed):
+        tried.append(candidate)
+        for text in _canonical_requests(request, candidate.fields, signature, external_url):
+            if _same(signature.sign(key, "", sha256(text).hexdigest()), signature.value):
+                if candidate.refusal:  # the secret is right, so this is no SignatureDoesNotMatch
+                    raise S3Error("AccessDenied", candidate.refusal)
                 return
-    sentence = "the signature does not match: check the secret key, and behind a proxy the gateway's --external-url"
-    raise S3Error("SignatureDoesNotMatch", sentence, CanonicalRequest=tried[0].decode("latin-1"))
+
+    advice = "check the secret key, and behind a proxy that it passes Host on, or the gateway's --external-url"
+    if missing := missing_headers(tried, signed):
+        advice = f"the signed header {missing[0][:100]} has not arrived; send it, and let no proxy or cache drop it"
+    shown = next(_canonical_requests(request, tried[0].fields, signature, external_url), b"")
+    message = f"the signature does not match: {advice}"
+    raise S3Error("SignatureDoesNotMatch", message, CanonicalRequest=shown.decode("latin-1"))
 
 
-def _addresses(request: Request, external_url: str) -> Iterator[tuple[str, str]]:
+def _canonical_requests(request: Request, fields: Fields, signature: Signature, external_url: str) -> Iterator[bytes]:
+    """Yield each way in which a client may have written the request with these headers and this method."""
+    for host, path in _addresses(request, fields.get("host", ""), external_url):
+        headers = {**fields, "host": host}
+        for query in _canonical_queries(request.parameters):
+            yield signature.canonical_request(fields[METHOD], path, query, headers)
+
+
+def _addresses(request: Request, host: str, external_url: str) -> Iterator[tuple[str, str]]:
     """The hosts and paths that the client may have signed.  All of them mean the same object."""
-    host, external = request.headers.get("host", ""), urlsplit(external_url)
+    external = urlsplit(external_url)
     # a signature for the external /s3/b/k is one for the bucket b, never for a bucket s3
     if not (external.path and host == external.netloc and request.path.startswith(f"{unquote(external.path)}/")):
         if request.raw_path.isascii():

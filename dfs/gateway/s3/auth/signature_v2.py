@@ -13,12 +13,12 @@ from urllib.parse import quote, unquote, urlsplit
 from attrs import frozen
 
 from dfs.gateway.http import Request
+from dfs.gateway.s3.auth.links import CONTENT
 from dfs.gateway.s3.auth.signature import ALGORITHM, check_time, moment_of, read_date
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages.users import MAX_SIGNED
 
 OPERATIONS = ("GetObject", "HeadObject", "PutObject", "DeleteObject", "UploadPart")
-CONTENT = ("content-md5", "content-type")
 """Signed headers that boto3 also writes into the link."""
 
 _PARAMETER = "partNumber|uploadId|versionId|response-[a-z-]+"
@@ -38,10 +38,6 @@ class Claim:
     access_key: str
     signature: str
     texts: tuple[bytes, ...]
-
-
-def is_link(request: Request) -> bool:
-    return "AWSAccessKeyId" in request.query and "authorization" not in request.headers
 
 
 def read_link(request: Request, operation: str, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
