@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -26,7 +27,7 @@ from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.mix import Mix, draw_mix
 from dfs.simulation.serve.owner import Owner
-from dfs.simulation.serve.rest import Rest
+from dfs.simulation.serve.rest import Rest, Work
 from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
@@ -79,7 +80,7 @@ class Hunt:
             await self._begin(mix, dice)
             for step in range(STEPS):
                 await self._step(step, mix)
-            await self.finish(other_side=dice.chance(0.5))
+            await self.finish(dice.chance(0.5), partial(self._work, dice=dice, delete_chance=0.8))
         except (AssertionError, DFSError) as error:
             self._violations.append(f"{type(error).__name__}: {error}")
 
@@ -130,13 +131,13 @@ class Hunt:
             await event(self.owner, dice.pick(self.owner.machines), dice)
         self.owner.served.review()
 
-    async def _work(self, machine: ServedMachine, dice: Dice) -> None:
+    async def _work(self, machine: ServedMachine, dice: Dice, delete_chance: float = 0.25) -> None:
         """An upload, and perhaps another change."""
         owner = self.owner
         if dice.chance(0.85) or not owner.ledger.files:
             self.operations["upload"] += await owner.store(machine, dice.content(dice.pick(LENGTHS)))
         name = dice.pick(list(owner.ledger.files))
-        if dice.chance(0.25):
+        if dice.chance(delete_chance):
             await owner.delete(machine, name)
         elif dice.chance(0.3):
             await owner.rename(machine, name)
@@ -149,10 +150,11 @@ class Hunt:
 
     # ---- the end
 
-    async def finish(self, other_side: bool = False) -> None:
+    async def finish(self, other_side: bool = False, work: Work | None = None) -> None:
         """Mend all, do what `dfs serve` advises, and check what is there.  Raises AssertionError, DFSError.
 
         :param other_side: the owner first chooses against the served side of a fork.
+        :param work: what clients do while a fork is open.
         """
         owner = self.owner
         self.world.note("step last: all is mended")
@@ -166,7 +168,7 @@ class Hunt:
             await owner.look_around()
             for stand_in in list(owner.stand_ins):
                 owner.dismiss(stand_in)
-        await Rest(owner, self.operations, lambda: bool(self._ended_early)).reach(other_side)
+        await Rest(owner, self.operations, lambda: bool(self._ended_early)).reach(other_side, work)
 
         async with owner.client() as client:
             state = await owner.served_state(client)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from dfs.client.errors import DFSError
@@ -35,6 +35,8 @@ REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICA
 LOSSES = frozenset((ProblemKind.UNREADABLE, ProblemKind.HEALING, ProblemKind.CONVERSION))
 """What follows if an older state names files whose bytes are gone.  The ledger says which may be."""
 
+Work = Callable[[ServedMachine], Awaitable[None]]
+
 
 class Unrest(enum.Enum):
     """Why the cluster is not at rest, where the owner has a step to take."""
@@ -58,10 +60,11 @@ class Rest:
         self._has_trash_ended_early = has_trash_ended_early
         self._health: dict[ServedMachine, Health | None] = {}
 
-    async def reach(self, other_side: bool) -> None:
+    async def reach(self, other_side: bool, work: Work | None) -> None:
         """Raises AssertionError if the cluster does not come to rest.
 
         :param other_side: the owner first chooses against the served side of a fork.
+        :param work: what the clients of a machine do while it shows a fork.
         """
         owner = self._owner
         clock = owner.world.clock
@@ -80,6 +83,8 @@ class Rest:
                     await self._recover()
                     led_at = clock.now
             elif unrest is Unrest.FORKED:
+                if work is not None:
+                    await work(self._showing(ProblemKind.FORKED)[0])
                 await self._choose(other_side)
                 other_side = has_rebuilt = False
             elif unrest is Unrest.CLONES:

@@ -2,10 +2,12 @@
 
 from attrs import evolve
 
+from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
 
 
@@ -63,6 +65,25 @@ class LedgerTests(CheckCase):
         nas = self.machine(1)
         self.do(self.owner.delete(nas, "files/00"))
         self.assertEqual(len(self.erase(nas, ONE, CHUNKS)), 1)
+
+    def test_delete_in_a_fork(self):
+        """The pieces must outlast the time of the trash while that fork is open."""
+        self.patch(Database, "is_forked", False)
+        self.owner.lifetimes = SHORT_LIFETIMES
+        nas = self.machine(1)
+        image = self.owner.take_image()
+        self.store()
+        later = nas.drives[ONE].image()
+        self.owner.put_back(image, nas, [ONE], with_memory=True)
+        self.boot(nas, ONE)
+        self.store()
+        clone = nas.plug()
+        nas.drives[clone].put_back(later)
+        self.boot(nas, ONE, clone)
+
+        self.do(self.owner.delete(nas, "files/02"))
+        self.wait()
+        self.assertEqual(self.hunt.violations, ["dfs erased, on nasa drive 1, a last piece of files/02"])
 
     def test_event_is_named(self):
         """What an event takes is no violation, and the ledger knows which event it was."""
