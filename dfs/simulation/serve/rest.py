@@ -198,12 +198,13 @@ class Rest:
         allowed = self._allowed_problems(has_losses)
         if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
             return " ".join(each.summary for each in problems)
-        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
+        kept = self._removed_but_kept({node.name for node in nodes})
+        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines) - kept:
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and not has_losses:
             return f"files are not stored as is set: {coding.obstacle}"
 
-        drives = len(list(owner.drives()))
+        drives = len(list(owner.drives())) - kept
         voters = [disk_of(member.name) for member in seats.members if member.voter and member.alive]
         has_all_members = len(seats.members) == len(voters) == min(VOTERS, drives)
         is_spread = len({places.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
@@ -212,6 +213,17 @@ class Rest:
         if drives > len(nodes) and not is_metadata_disk(disk_of(seats.leader or "")):
             return f"{seats.leader} leads, although there is a metadata disk"
         return ""
+
+    def _removed_but_kept(self, in_use: set[str]) -> int:
+        """How many disks have left the cluster, but keep their keys for the changes of another branch."""
+        ledger = self._owner.ledger
+        count = 0
+        for machine, path, drive in self._owner.drives():
+            record = record_of(drive)
+            is_told = any(line.startswith(f"{path} keeps its key") for line in machine.log)
+            if is_told and record is not None and record.name not in in_use and not ledger.is_whole:
+                count += 1
+        return count
 
     def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
         """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""
