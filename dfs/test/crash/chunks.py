@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import CLUSTER, blocks_of, content_of, fake_runtime, opened, put, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, ENDED, blocks_of, content_of, fake_runtime, opened, put, sha256_of
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError
@@ -103,7 +103,7 @@ class OpenedChunks:
             ref = chance.choice(sorted(self._held, key=str))
             after = told(self._held - {ref}, self._junk)
             mark(before, after)
-            run(self._store.delete(ref))
+            run(self._store.delete(ref, ENDED))
             self._held.remove(ref)
         else:
             after = self._leave_junk(before, mark)

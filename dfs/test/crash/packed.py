@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import fake_runtime, put, sha256_of
+from dfs.chunkserver.test.fakes import ENDED, fake_runtime, put, sha256_of
 from dfs.chunkserver.test.packed import PACK, open_packed
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError
@@ -74,7 +74,7 @@ class OpenedSegments(OpenedChunks):
         before = self._told()
         self._held.remove(ref)
         mark(before, self._told())
-        run(self._store.delete(ref))
+        run(self._store.delete(ref, ENDED))
         mark(self._told())
 
     async def _compact(self) -> None:
