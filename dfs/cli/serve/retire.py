@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import fcntl
+import glob
 import os
 import sys
 from collections.abc import Collection, Mapping, Sequence
@@ -31,6 +32,7 @@ from dfs.runtime.address import Address, parse_address
 from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk
 from dfs.runtime.units import format_size
 from dfs.serve import network
+from dfs.serve.contents import SET_ASIDE
 from dfs.serve.record import KEY_FILES
 
 POLL = 0.5
@@ -168,8 +170,19 @@ async def _wait_for_keys(paths: Sequence[str], reactor: Any) -> None:
     while paths := [path for path in paths if not _is_let_go(path)]:
         if reactor.seconds() > end:
             message = f"{', '.join(paths)}: no longer part of the cluster, but it {MAY_HOLD_KEY}"
-            raise CommandFailed(message, OUT_OF_REACH)
+            raise CommandFailed(message, _advice_for_kept_keys(paths))
         await pause(reactor, POLL)
+
+
+def _advice_for_kept_keys(paths: Sequence[str]) -> str:
+    """`dfs serve` keeps a disk's key on purpose while a former member's folder on it may have changes."""
+    folders = sorted(folder for path in paths for folder in glob.glob(f"{glob.escape(path)}/{SET_ASIDE}*"))
+    if not folders:
+        return OUT_OF_REACH
+    return (
+        f"do not erase it yet: {' or '.join(folders)} may have changes that the cluster lacks. "
+        "`dfs status` says what to do, and the key goes once you have deleted that folder"
+    )
 
 
 def _is_let_go(path: str) -> bool:

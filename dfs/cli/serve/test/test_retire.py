@@ -202,6 +202,15 @@ class KeyTests(SynchronousTestCase):
         self.clock.pump([1] * 100)
         self.assertIn(str(self.path), self.failureResultOf(retiring, CommandFailed).value.message)
 
+    def test_key_stays_beside_old_metadata(self):
+        """`dfs serve` keeps the key while such a folder may have changes, so erasing the disk is not advised."""
+        aside = self.path / "metadata.before-recovery.2"
+        aside.mkdir()
+        retiring = self.retire()
+        self.clock.pump([1] * 100)
+        error = self.failureResultOf(retiring, CommandFailed).value
+        self.assertIn(f"do not erase it yet: {aside} may have changes", error.hint)
+
     def test_out_of_sight(self):
         """A dead disk, or one at the same path on another machine, is not waited for and is not called safe."""
         for host, state, advice in (
