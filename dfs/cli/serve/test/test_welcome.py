@@ -78,11 +78,11 @@ class WelcomeTests(SynchronousTestCase):
     def test_health_that_is_not_told(self):
         """The start waits for it only for a while, and then says what it knows."""
         clock = Clock()
-        steward = SimpleNamespace(health=lambda _: fail(Unavailable("no member answers")))
+        reconciler = SimpleNamespace(health=lambda _: fail(Unavailable("no member answers")))
         starting = Announcer(None, None, SimpleNamespace(reactor=clock), print, None, None, False, None)
-        self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward))))
+        self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health(reconciler))))
         clock.advance(service.STUCK_AFTER + 1)
-        health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward)))
+        health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health(reconciler)))
         room, safety = welcome.lines(URLS, (), health, THREE)[3:]
         self.assertEqual(room, "room     not known yet")
         self.assertIn("is not known. No member answers.", safety)
