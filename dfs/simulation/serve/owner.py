@@ -557,6 +557,12 @@ class Owner:
                 self.machines.remove(machine)
         return len(retired)
 
+    def delete_folder(self, drive: Drive, name: str) -> None:
+        """`rm -r` of a folder that was set aside."""
+        self.world.note(f"the owner deletes {name} on {drive.name}")
+        with self.ledger.event(f"the owner has deleted {name} on {drive.name}"):
+            drive.files.remove_tree(f"{ROOT}/{name}")
+
     async def undrain(self, at: ServedMachine, name: str) -> None:
         """`dfs node undrain`.  Raises DFSError."""
         self.world.note(f"the owner undrains {name}")

@@ -198,8 +198,8 @@ class Rest:
         allowed = self._allowed_problems(has_losses)
         if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
             return " ".join(each.summary for each in problems)
-        kept = self._removed_but_kept({node.name for node in nodes})
-        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines) - kept:
+        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
+            self._clear_removed_disks(nodes, health)
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and not has_losses:
             return f"files are not stored as is set: {coding.obstacle}"
@@ -214,16 +214,16 @@ class Rest:
             return f"{seats.leader} leads, although there is a metadata disk"
         return ""
 
-    def _removed_but_kept(self, in_use: set[str]) -> int:
-        """How many disks have left the cluster, but keep their keys for the changes of another branch."""
-        ledger = self._owner.ledger
-        count = 0
+    def _clear_removed_disks(self, nodes: list[NodeInfo], health: Health) -> None:
+        """A removed disk is not retired while a folder lies on it of which status says to delete it."""
+        advised = {each.subject for each in health.problems if each.kind is ProblemKind.METADATA_SET_ASIDE}
         for machine, path, drive in self._owner.drives():
             record = record_of(drive)
-            is_told = any(line.startswith(f"{path} keeps its key") for line in machine.log)
-            if is_told and record is not None and record.name not in in_use and not ledger.is_whole:
-                count += 1
-        return count
+            if machine.state is None or record is None or record.name in {node.name for node in nodes}:
+                continue
+            prefix = f"{machine.state.shown_host}:{path}/"
+            for subject in sorted(each for each in advised if each.startswith(prefix)):
+                self._owner.delete_folder(drive, subject.removeprefix(prefix))
 
     def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
         """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""

@@ -32,7 +32,8 @@ class ServedCheck:
         held = self._ledger.holdings(machine.usable_drives()).applied
         for change, epoch in self._served.get(machine, {}).items():
             is_outvoted = change in self._ledger.thinned and epoch == state.epoch
-            if change in held and not change.is_shown_by(state) and not is_outvoted:
+            is_given_up = change in self._ledger.given_up  # a machine needs some seconds to learn of that choice
+            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
                 violation = f"{machine.name} serves a state without {change}, which it has served and still holds"
                 machine.host.world.note(f"VIOLATION {violation}")
                 self.violations.append(violation)
