@@ -152,7 +152,8 @@ class Diagnosis:
 
         host = parse_address(recovered[0]).host
         advice = f"To keep what {host} serves, type what `dfs status` prints there."
-        for disk, _ in local_branches.our_members(machine)[:1]:
+        with_state = [disk for disk, _ in local_branches.our_members(machine) if _has_applied(disk)]
+        for disk in with_state[:1]:
             command = self._recover("--from", f"{disk.path}/{METADATA}")
             advice += f" To go on from this machine's state instead: {command}"
         cause = f"the cluster's history has forked: {host} serves a state that lacks changes which this machine has"
@@ -213,3 +214,8 @@ class Diagnosis:
         return Outage(
             f"nothing is served, because the tables of all members are damaged. Load their backup: {self._recover()}"
         )
+
+
+def _has_applied(disk: Disk) -> bool:
+    """Whether a recovery could go on from its member.  One whose folder was lost starts empty."""
+    return disk.member_lineage is not None and disk.member_lineage.logged.has_runs

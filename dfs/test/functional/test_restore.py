@@ -63,7 +63,8 @@ class RestoreTests(ServeCase):
         self.until(lambda: not self.document("status")["health"]["problems"], "a healthy cluster")
 
     def test_two_machines(self):
-        """The other machine follows the restored metadata, and its newer files are found."""
+        """The other machine remembers later changes.  It follows once the owner has confirmed the restored metadata,
+        and its newer files are found."""
         ours, theirs = self.disks("a", "b"), self.disks("c")
         first = self.serve(1, ours)
         second = self.serve(2, theirs, "--join", self.document("invite")["invitation"])
@@ -76,8 +77,15 @@ class RestoreTests(ServeCase):
         for served in (first, second):
             self.power_off(served)
         self.erase_metadata(ours + theirs)
-        self.start(["--address", self.address(2), *theirs])
+        second = self.start(["--address", self.address(2), *theirs])
         self.assertIn("restored from its backup", self.serve(1, ours, "--recover").errors)
+        self.until(lambda: "type what `dfs status` prints there" in second.errors, "the fork")
+        self.assertNotIn("--from", second.errors)
+
+        keep = ["serve", "--recover", "--from", f"{ours[0]}/metadata", *ours]
+        self.until(lambda: " ".join(keep) in self.run_dfs("status", "--dir", self.dir).stdout.decode(), "the advice")
+        done = self.run_dfs(*keep)
+        self.assertEqual(done.returncode, 0, done.stderr)
         self.until(lambda: len(self.seats()) == 3, "three members")
         self.assert_readable(files)
 

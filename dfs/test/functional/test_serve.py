@@ -191,7 +191,8 @@ class MoreTests(TrafficCase):
         for disk in (one, two):
             os.rename(f"{disk}-lost", disk)
         self.until(lambda: len(self.seats()) == 3, "three members")
-        self.until(lambda: not [*Path(self.folder).glob("*/metadata.*")], "the end of folders with nothing new")
+        old = f"delete {one}/metadata.before-recovery"
+        self.until(lambda: old in (shown := self.dfs("status")) and "Nothing needs you" in shown, "the old folders")
         self.assertEqual(self.dfs("cat", "notes/b"), "later")
 
     def test_two_recoveries(self):
