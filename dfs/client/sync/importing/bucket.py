@@ -100,8 +100,8 @@ class BucketImport:
             self._check_exposure(exposure, folder.settings.public)
         if is_first:
             await self._check_own_lifecycle()
-        if joins_moved_files and found.overwritten:
-            message = f"it would replace {count(found.overwritten, 'object')} of a bucket that was moved into dfs"
+        if self._record.is_mixed and found.overwritten:  # an object does not tell which source it came from
+            message = f"it would replace {count(found.overwritten, 'object')} in a folder with files of an earlier move"
             raise FileExists(f"{message}, so nothing is copied", "rename the folder with `dfs mv`, and import again")
         self._tell_steps()
 

@@ -93,3 +93,11 @@ class SecondSourceTests(MoveCase):
         self.do(self.fs.folders.rename("old", "former"))
         self.bring()
         self.assertEqual((self.stored()["first"], self.do(self.fs.read("former/first"))), ([b"other"], b"1"))
+
+    def test_same_name_later(self):
+        """Nor does an object that the second bucket gets after its first import."""
+        self.bring(force=True, move=False)
+        self.fill({"first": [b"other"]})
+        self.bring(force=True, move=False)
+        self.assertEqual(self.stored()["first"], [b"1"])
+        self.assertIn("would replace 1 object", *self.told.errors)
