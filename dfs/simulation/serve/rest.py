@@ -204,7 +204,7 @@ class Rest:
         if (coding.waiting_bytes or coding.is_counting) and not has_losses:
             return f"files are not stored as is set: {coding.obstacle}"
 
-        drives = len(list(owner.drives())) - kept
+        drives = len(list(owner.drives()))
         voters = [disk_of(member.name) for member in seats.members if member.voter and member.alive]
         has_all_members = len(seats.members) == len(voters) == min(VOTERS, drives)
         is_spread = len({places.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
