@@ -133,8 +133,11 @@ class Compactor:
     def _is_short(self) -> bool:
         """Later than for the quarantine, because a byte that is freed may now cost fifteen that are written."""
         disk = self._store.disk
-        marks, space = disk.room.marks, disk.room.space
-        return disk.is_short and space is not None and space.free < marks.trash + 2 * marks.step
+        space = disk.room.space
+        if space is None or not disk.is_short:
+            return False
+        marks = disk.room.marks
+        return space.free < marks.trash + 2 * marks.step
 
     @property
     def _is_full(self) -> bool:

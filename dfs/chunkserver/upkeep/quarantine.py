@@ -146,7 +146,7 @@ class QuarantineReview:
     @property
     def is_freeing(self) -> bool:
         """Whether the disk is short of space, and some entries have not been offered for that yet."""
-        return self._store.disk.is_short and len(self._store.quarantine) > len(self._staying)
+        return len(self._store.quarantine) > len(self._staying) and self._store.disk.is_short
 
     def make_room(self) -> None:
         """The disk is short of space."""
