@@ -216,6 +216,7 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
         for way, work in ("up", object_up), ("down", object_down):
             name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_ways else 'sockets'}"
             found[name] = await meter.of(applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
+            await cluster.sleep(SETTLE)  # the first sweep records its place, which is no cost of the next work
     return found
 
 
