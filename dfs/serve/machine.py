@@ -597,11 +597,15 @@ class Machine:
                 self._log(f"{' and '.join(disk.mended)} on {disk.path} was missing or damaged, and is written anew")
 
     def _let_go(self, disk: Disk) -> None:
-        """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""
-        if disk.contents is not None and disk.is_present:
+        """A retired disk can be unmounted then."""
+        self._note_retired(disk)
+        disk.release()
+
+    def _note_retired(self, disk: Disk) -> None:
+        """The empty mount point that it will leave is no new disk, and is not missed."""
+        if disk.contents is not None and disk.contents.record is not None:
             self._mount_points.add(disk.contents.file_system.mount)
         self._retired.add(disk.path)
-        disk.release()
 
     def _is_new_disk(self, seen: FolderContents) -> bool:
         return seen.file_system.mount == seen.path or (self.options.any_folder and seen.inode is not None)
@@ -613,7 +617,9 @@ class Machine:
             if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
             self.key = max(self.key, seen.key or self.key, key=lambda key: Ring.decode(key).version)
-            if disk.record is None and not self.trouble(disk):
+            if disk.record is None and seen.record.is_retired:
+                self._note_retired(disk)
+            elif disk.record is None and not self.trouble(disk):
                 self._use(disk, seen.record)
 
     def _swap_clones(self, held_back: Collection[str]) -> None:

@@ -153,6 +153,15 @@ class ReturningDiskTests(ReturningCase):
 
 
 class LeavingDiskTests(ReturningCase):
+    def test_unplugged_after_a_restart(self):
+        """A retired disk is not missed then either."""
+        nas = self.three_disks_with_two_copies()
+        self.retire("nasa-3")
+        self.boot(nas, *nas.drives)
+        nas.detach(THREE)
+        self.wait()
+        self.assertEqual(self.problems(), ())
+
     def test_during_a_fork(self):
         """No live disk is removed until the fork has ended, whatever the flags (S85)."""
         nas = self.three_disks_with_two_copies()
