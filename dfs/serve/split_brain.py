@@ -5,8 +5,8 @@ started again since.  It is only looked at, and is not told where our members ar
 with an old disk, which must not disturb the real cluster.  What it lists decides (doc/adr/lineage.md):
 
 - one of our disks on this host: it is a former partner, so the two branches meet as usual;
-- one of our disks on another host: we are its copy, and leave it alone;
-- none of our disks: that is a *split brain*, which only the owner can end.
+- one of our disks, alive on another host: we are its copy, and leave it alone;
+- otherwise that is a *split brain*, which only the owner can end.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class SplitBrainSearch:
             ours = [each for each in view.chunk_servers if each.name in machine.config.disks]
             if any(host_of(each.address) == machine.host for each in ours):
                 self._add_leads([address])
-            elif not ours and view.node == view.leader:
+            elif view.node == view.leader and all(each.state is NodeState.DEAD for each in ours):
                 self._found = host_of(address)
 
     async def _ask(self, address: str) -> Status | None:

@@ -165,6 +165,32 @@ class StandInTests(BranchCase):
         self.wait(SEARCH_INTERVAL + DEAD_AFTER)
         self.assertEqual((spare.state.config.epoch, self.names_at(spare)[0]), (0, name))
 
+    def test_stand_in_has_gone_again(self):
+        """The other machine knows our disk only at the stand-in's address.  Both recover alone, and status tells."""
+        nas, attic = self.machine(1), self.machine(1)
+        nas.cut_power()
+        spare = ServedMachine(self.world, "spare")
+        self.addCleanup(spare.cut_power)
+        spare.plug(ONE)
+        clone(nas.drives[ONE].files, spare.drives[ONE].files, ROOT)
+        self.recover(attic)
+        spare.hints = tuple(attic.state.config.members.values())
+        spare.start()
+        self.wait(2 * DEAD_AFTER)
+        for each in spare, attic:
+            each.cut_power()
+
+        for each in nas, attic:
+            self.recover(each)
+            self.assertTrue(self.do(self.owner.store(each, b"alone")))
+            each.cut_power()
+        for each in nas, attic:
+            each.start()
+        self.wait(SEARCH_INTERVAL)
+        self.assertTrue(self.do(self.owner.reunite()))
+        self.wait(6 * DEAD_AFTER)
+        self.assertEqual([len(self.forks_at(each)) for each in (nas, attic)], [1, 1])
+
 
 class FormerMemberTests(BranchCase):
     def folders(self, nas):
