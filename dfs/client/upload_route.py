@@ -88,8 +88,8 @@ def _upload_batched(
 async def _upload_buffered(
     context: Context, stream: StreamSource, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large chunks,
-    unless the stream's owner keeps its own account."""
+    """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large
+    chunks."""
     places, has_place = context.long_streams, False
 
     async def afford(large: int) -> int:
@@ -100,7 +100,7 @@ async def _upload_buffered(
         await places.acquire()
         return large
 
-    stream.afford = stream.afford or afford
+    stream.afford = afford
     try:
         return await upload_stream(context, stream, options, progress)
     finally:

@@ -17,5 +17,8 @@ services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways
 wire         its bytes: parses requests, frames responses
 memory       one bound on the memory of all connections
+bodies       receives a body, in memory or in the spool
+spool        temporary files for slow uploads
+upload_waits  whether uploads wait for memory and why, for status
 certificate  the certificate for HTTPS
 """

@@ -30,7 +30,8 @@ from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
 from dfs.codec.record import record
-from dfs.gateway.memory import ALLOWANCE, Memory, Share, busy
+from dfs.gateway.bodies import BodyReader
+from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, Memory, Share, busy
 from dfs.gateway.origin import Origin, Route, origin_of
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
@@ -43,11 +44,11 @@ from dfs.runtime.ledger import Column
 
 PIECE = 512 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
-HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender of a large body is paused
-LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request has no share of the memory
+HIGH_WATER = MAX_WINDOW  # bytes received and not yet taken at which the sender of a large body is paused
+LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request's share has no window
 IDLE = 60.0  # seconds that a client may take for its headers, or send and take nothing
-STALLED = 10.0  # the same for a client whose request holds memory that another one waits for
-LOOK = 2.0  # seconds between two looks at a client that the gateway waits for
+STALLED = 10.0  # the same for a client whose request holds memory or a connection that another one needs
+LOOK = 1.0  # seconds between two looks at a client that the gateway waits for
 LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
@@ -97,7 +98,7 @@ class Exchange:
 class Request:
     """
     An HTTP request.  ``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body,
-    once.  ``share`` is what the request holds of the gateway's memory; take it before reading a large body.
+    once.  ``share`` is what the request holds of the gateway's memory; a BodyReader accounts a large body to it.
     """
 
     method: str
@@ -130,13 +131,8 @@ class Request:
 
     async def read(self, limit: int) -> bytes:
         """The whole body.  Raises HttpError where it is longer than ``limit``."""
-        await self.share.for_body(min(limit, self.length or limit))
-        content = bytearray()
-        async for piece in self.body():
-            content += piece
-            if len(content) > limit:
-                raise HttpError(413, f"the body may have at most {limit} bytes")
-        return bytes(content)
+        too_long = HttpError(413, f"the body may have at most {limit} bytes")
+        return await BodyReader(self.share, self.body(), self.length, None).read(limit, too_long)
 
 
 def parse_query(query: str) -> dict[str, str]:
@@ -225,10 +221,10 @@ class HttpServer:
         return self._all_connections.total >= self.most_connections
 
     def make_room(self) -> bool:
-        """Whether one more connection fits.  At the limit the oldest one that is idle or serves a guest is closed."""
+        """Whether one more connection fits.  At the limit the oldest that is idle, stalled or a guest's is closed."""
         if not self.is_full:
             return True
-        spare = [each for each in self.connections if not each.share.is_trusted]
+        spare = [each for each in self.connections if not each.share.is_trusted or each.is_stalled]
         if spare:
             min(spare, key=lambda each: each.began).cut()
         return bool(spare)
@@ -271,9 +267,15 @@ class HttpConnection(protocol.Protocol):
         self._writable = True
         self._gone = False
         self._waiter: Deferred[None] | None = None
+        self._deadline = 0.0  # of the present wait for the client
         self._timer: IDelayedCall | None = None
         self.idle_since: float | None = None
         self.began = 0.0  # when it began to wait for its present request
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether the gateway has been waiting for this client for STALLED seconds."""
+        return self._waiter is not None and self._deadline - self._reactor.seconds() <= IDLE - STALLED
 
     def connectionMade(self) -> None:
         hand_over = None if self._stays else self._server.hand_over
@@ -416,10 +418,11 @@ class HttpConnection(protocol.Protocol):
         async def body() -> AsyncIterator[bytes]:
             await self._continue()
             while self._parser.in_body:
-                self._allow(HIGH_WATER if self.share.held else LOW_WATER)
+                self._allow(max(LOW_WATER, self.share.window))
                 if piece := await self._parsed(self._parser.piece):
                     exchange.received += len(piece)
                     yield piece
+                    del piece  # or it would stay in memory while the sender is silent
 
         return Request(head.method, raw_path, raw_query, path, query, head.headers, origin, body, self.share, exchange)
 
@@ -448,6 +451,9 @@ class HttpConnection(protocol.Protocol):
     async def _receive(self, end: float) -> bytes:
         while not self._received:
             await self._wait(end)
+            if not self._received and self.share.on_silence:
+                await self.share.on_silence()
+                self._allow(max(LOW_WATER, self.share.window))
         data = self._received.popleft()
         self._unread -= len(data)
         self._regulate()
@@ -537,6 +543,7 @@ class HttpConnection(protocol.Protocol):
         if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
         self._wake_within(left if self.idle_since is not None else min(left, LOOK))
+        self._deadline = end
         self._waiter = Deferred()
         try:
             await self._waiter

@@ -6,13 +6,12 @@ in shared memory or not.  A 32nd is for the :class:`ContentCache`.  The rest is 
 remainder for requests that have shown a key.  So guests can make only other guests wait.  A request takes a
 :class:`Share` of its pool until it ends:
 
-- A request with a large body waits for its share before the body is read.  It is refused when the queue has stood
-  still for PATIENCE, or after LONGEST_WAIT.
-- A long body for a coded folder wants a large chunk.  Only a few get one at a time (:class:`LargeShares`), and the
-  others get smaller chunks.
+- A body takes memory as its bytes arrive, and goes to a disk if there is none (:mod:`dfs.gateway.bodies`).  Long bodies
+  hold at most 6/8 of the pool, and all bodies 7/8.  So short ones find room beside long ones, and downloads beside all.
+- A long body gets large chunks while the fast uploads together would still fit with theirs.
+- A body that does wait for memory is refused when the queue has stood still for QUEUE_TIMEOUT, or after MAX_WAIT.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
-  Downloads hold at most half of the pool and leave its last quarter free, so readers that stall keep nobody from
-  writing.
+  Downloads hold at most half of the pool, so readers that stall keep nobody from writing.
 
 The processes of one `dfs serve` share the bound.  Each writes what it holds into the :mod:`~dfs.runtime.ledger`.
 """
@@ -29,6 +28,7 @@ from dfs.client.concurrency import ByteSemaphore, after, at_most
 from dfs.client.context import UPLOAD_MEMORY
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.remote_file import RemoteFile
+from dfs.gateway.spool import Spool, SpoolFile
 from dfs.protocol.errors import Busy
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
@@ -38,35 +38,42 @@ from dfs.runtime.options import GATEWAY_MEMORY
 
 DEFAULT_MEMORY = GATEWAY_MEMORY.parse(GATEWAY_MEMORY.default)
 ALLOWANCE = 128 << 10
-BODY_BUFFERS = 3 << 20  # what an upload holds beside its chunk: bytes that were received, and batches for hashing
+FREE_BODY = ALLOWANCE // 2  # bytes of a body that need no share
+MAX_WINDOW = 1 << 20  # bytes received and not yet taken at which a fast sender is paused
+BODY_BUFFERS = 3 << 20  # what an upload holds at most beside its chunk: its window, and batches for hashing
 PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
 LONGEST_SHARD = LARGE_CODED_CHUNK // 2  # a download reads large chunks shard by shard
 MOST_AHEAD = 4  # chunks that one download fetches at once
 ENTRY = 400  # bytes that a cached file takes beside its content
-PATIENCE, LONGEST_WAIT = 30.0, 600.0  # seconds
+QUEUE_TIMEOUT = 30.0
+MAX_WAIT = 600.0  # seconds
 LEAST_UPLOADS = 64 << 20
-LONGEST_TURN = 15.0  # seconds that a request waits for a large share at most
-WORTH_A_SECOND = 4 << 20  # bytes of a body; a short one gives up sooner
-QUICK = 8  # times in that patience a large share must change hands, unless the cluster is what holds them up
 POLL = 0.005  # seconds between two looks whether another process has given memory back
-USERS = (
-    Column.USERS_HELD, Column.USERS_WAITING, Column.USERS_DOWNLOADING, Column.USERS_LARGE, Column.USERS_LARGE_WAITING,
-)  # fmt: skip
+USERS = (Column.USERS_HELD, Column.USERS_WAITING, Column.USERS_WAITERS, Column.USERS_DOWNLOADING, Column.USERS_PLANNED)
 GUESTS = (
-    Column.GUESTS_HELD, Column.GUESTS_WAITING, Column.GUESTS_DOWNLOADING, Column.GUESTS_LARGE,
-    Column.GUESTS_LARGE_WAITING,
+    Column.GUESTS_HELD, Column.GUESTS_WAITING, Column.GUESTS_WAITERS, Column.GUESTS_DOWNLOADING, Column.GUESTS_PLANNED,
 )  # fmt: skip
+
+
+def body_memory(length: int) -> int:
+    """The most that a request holds while it gathers a chunk of this length in memory."""
+    return min(length + BODY_BUFFERS, 3 * length)
 
 
 class Memory:
     """
     The memory budgets of a gateway.
 
+    :param spool: takes the bodies that do not stay in memory.
     :ivar connections: how many fit into their quarter.
     :ivar uploads: for the chunks that are on their way.
     """
 
-    def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY, ledger: Ledger | None = None) -> None:
+    def __init__(
+        self, reactor: Any, bound: int = DEFAULT_MEMORY, ledger: Ledger | None = None, spool: Spool | None = None
+    ) -> None:
+        self.reactor = reactor
+        self.spool = spool
         self.ledger = ledger = ledger or Ledger()
         ledger[Column.PROCESSES].set(1)
         ledger.publish()
@@ -75,8 +82,8 @@ class Memory:
         pooled = bound - bound // 4 - self.uploads.size - bound // 32
         self.cache = ContentCache(bound // 32, ledger[Column.PROCESSES])
         self.connections = bound // 4 // ALLOWANCE
-        self.guests = Pool(reactor, pooled // 4, self.uploads, [ledger[each] for each in GUESTS])
-        self.users = Pool(reactor, pooled - pooled // 4, self.uploads, [ledger[each] for each in USERS])
+        self.guests = Pool(reactor, pooled // 4, [ledger[each] for each in GUESTS])
+        self.users = Pool(reactor, pooled - pooled // 4, [ledger[each] for each in USERS])
 
 
 class Line:
@@ -177,56 +184,20 @@ class ContentCache:
             self.free += len(self._contents.popitem(last=False)[1]) + ENTRY
 
 
-class LargeShares:
-    """The part of a pool that bodies with large chunks may hold.
-
-    The parts of one object come ten at a time.  The others lose nothing by waiting while those with a share end
-    quickly, or while their chunks queue for the cluster.  Nobody waits behind slow clients or endless bodies.
-
-    :param uploads: the memory for which chunks queue.
-    """
-
-    def __init__(self, reactor: Any, part: ByteSemaphore, uploads: ByteSemaphore) -> None:
-        self._reactor, self._bytes, self._uploads = reactor, part, uploads
-        self._changed = 0.0  # when a share was last taken
-
-    async def take(self, count: int, length: int | None) -> bool:
-        """Try to take ``count`` bytes for a body of ``length`` bytes.  Returns whether that succeeded."""
-        if count > self._bytes.size:
-            return False
-        now, taking, uploads = self._reactor.seconds, self._bytes.acquire(count), self._uploads
-        patience = min(LONGEST_TURN, (length or 0) / WORTH_A_SECOND)
-        end, waits = now() + patience, uploads.waits
-        try:
-            while not taking.called:
-                is_queueing, waits = uploads.is_wanted or uploads.waits > waits, uploads.waits
-                left = min(end, self._changed + patience / (1 if is_queueing else QUICK)) - now()
-                if left < 0.001:
-                    break
-                await at_most(self._reactor, min(left, max(1.0, patience / QUICK)), after(taking))
-        finally:
-            if not (has_it := taking.called):
-                taking.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
-        if has_it:
-            self._changed = now()
-        return has_it
-
-    def give_back(self, count: int) -> None:
-        self._reactor.callLater(0, self._bytes.release, count)  # so that one request never runs within another
-
-
 class Pool:
     """
     The memory budget that requests share.  Waiters are served first come, first served.
 
     :ivar held: the bytes that requests hold.
     :ivar downloading: those of them that downloads hold.
+    :ivar planned: what the fast uploads would hold if all their chunks were full.  It only guides the choice of sizes.
+    :ivar body_limit: the most that bodies hold together.
     """
 
-    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore, tallies: Sequence[Tally]) -> None:
+    def __init__(self, reactor: Any, size: int, tallies: Sequence[Tally]) -> None:
         self._reactor, self.size = reactor, size
-        self.held, since, self.downloading, large, large_since = tallies
-        self.large = LargeShares(reactor, _semaphore(reactor, size * 5 // 8, large, large_since), uploads)
+        self.body_limit = size * 7 // 8
+        self.held, since, self._waiters, self.downloading, self.planned = tallies
         self._line = Line(reactor, since, self._serve)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
         self._served = 0  # of those that had to wait
@@ -240,19 +211,26 @@ class Pool:
         """Whether a request waits for its share."""
         return bool(self._waiting) or self._line.has_others
 
+    def has_room(self, count: int, limit: int) -> bool:
+        """Whether a body may take ``count`` more bytes, if all bodies together may hold ``limit``."""
+        held = self.held.total
+        return held + count <= min(self.size, limit + self.downloading.total)
+
     async def take(self, count: int) -> None:
-        """Wait until ``count`` bytes are free, and take them.  Raises Busy."""
-        if not self.is_wanted and count <= self.free:
+        """Wait until bodies may hold ``count`` more bytes, and take them.  Raises Busy."""
+        if not self.is_wanted and self.has_room(count, self.body_limit):
             self.held.add(count)
             return
         turn: tuple[int, Deferred[None]] = count, Deferred(lambda _: self._forget(turn))
         self._waiting.append(turn)
+        self._waiters.add(1)
         self._line.note(True)
-        end, served = self._reactor.seconds() + LONGEST_WAIT, None
+        end, served = self._reactor.seconds() + MAX_WAIT, None
         try:
             while not turn[1].called and served != (served := self._served) and self._reactor.seconds() < end:
-                await at_most(self._reactor, PATIENCE, after(turn[1]))
+                await at_most(self._reactor, QUEUE_TIMEOUT, after(turn[1]))
         finally:
+            self._waiters.add(-1)
             if not (has_it := turn[1].called):
                 turn[1].addErrback(lambda failure: failure.trap(CancelledError)).cancel()
         if not has_it:
@@ -269,7 +247,7 @@ class Pool:
 
     def _serve(self) -> None:
         was_served = False
-        while self._waiting and self._waiting[0][0] <= self.free and self._line.is_our_turn:
+        while self._waiting and self.has_room(self._waiting[0][0], self.body_limit) and self._line.is_our_turn:
             count, waiting = self._waiting.popleft()
             self.held.add(count)
             was_served, self._served = True, self._served + 1
@@ -282,13 +260,21 @@ def busy() -> Busy:
 
 
 class Share:
-    """What one request holds of a pool.  It counts as a guest's until :meth:`trust` is called."""
+    """What one request holds of a pool and of the spool.  It counts as a guest's until :meth:`trust` is called.
+
+    :ivar window: the bytes of the body that the connection may read ahead, beyond its allowance.
+    :ivar on_silence: the connection awaits it about once a second while it waits for more of the body.
+    """
 
     def __init__(self, memory: Memory) -> None:
         self._memory, self._pool = memory, memory.guests
         self.cache = memory.cache
         self.held = 0
-        self._large = self._downloading = 0  # of what it holds
+        self._downloading = 0  # of what it holds
+        self._planned = 0
+        self._files: set[SpoolFile] = set()
+        self.window = 0
+        self.on_silence: Callable[[], Awaitable[None]] | None = None
 
     @property
     def is_trusted(self) -> bool:
@@ -304,35 +290,69 @@ class Share:
         self.release()
         self._pool = self._memory.users
 
-    async def for_chunks(self, length: int | None, large: int, usual: int | None = None) -> int:
-        """Get the memory for a body that is gathered in chunks, and return their size.  Raises Busy.
+    def seconds(self) -> float:
+        return float(self._memory.reactor.seconds())
 
-        :param large: the size that is wanted if there is memory for it, or 0.
-        :param usual: the size otherwise.  None takes PART_CHUNK for a long body while memory is plentiful, since longer
-            chunks need fewer syncs and log entries.
+    def choose_chunk_size(self, length: int | None, large: int, is_part: bool) -> int:
+        """Choose the longest chunks with which all fast uploads still fit into memory.  Longer chunks need fewer syncs
+        and log entries.
+
+        :param large: the size that a coded folder advises, or 0.
         """
-        pool, count = self._pool, min(large, length or large) + BODY_BUFFERS
-        if large and (length is None or length > PART_CHUNK) and await pool.large.take(count, length):
-            if not pool.is_wanted and count - self.held <= pool.free:
-                self._large = count
-                self._hold(max(0, count - self.held))
-                return large
-            pool.large.give_back(count)
-        if self.held:  # for chunks of this size
-            return CHUNK_SIZE
-        if usual is None:
-            is_plentiful = pool.free - PART_CHUNK - BODY_BUFFERS >= pool.size // (4 if large else 2)
-            usual = PART_CHUNK if is_plentiful and (large or (length or 0) >= 2 * PART_CHUNK) else CHUNK_SIZE
-        await self.for_body(length, usual)
-        return usual
+        pool = self._pool
+        choices = []  # each size with the most that may be planned with it
+        if large > CHUNK_SIZE and (length is None or length > PART_CHUNK):
+            choices.append((large, pool.size * 5 // 8))
+        if is_part or large:
+            choices.append((PART_CHUNK, pool.size * 3 // 4))
+        elif (length or 0) >= 2 * PART_CHUNK:
+            choices.append((PART_CHUNK, pool.size // 2))
 
-    async def for_body(self, length: int | None, chunk_size: int = CHUNK_SIZE) -> None:
-        """Wait for the memory that a body of this length needs, unless the request has its share.  Raises Busy."""
-        if not self.held and (length is None or length > ALLOWANCE // 2):
-            longest = min(chunk_size, length or chunk_size)
-            count = min(longest + BODY_BUFFERS, 3 * (length or chunk_size), self._pool.size)
-            await self._pool.take(count)
+        others = pool.planned.total - self._planned
+        fitting = (size for size, limit in choices if others + body_memory(min(size, length or size)) <= limit)
+        chosen = next(fitting, CHUNK_SIZE)
+        self.plan(body_memory(min(chosen, length or chosen)))
+        return chosen
+
+    def plan(self, count: int) -> None:
+        """Say how much the request expects to hold, in place of what it said before."""
+        self._pool.planned.add(count - self._planned)
+        self._planned = count
+
+    def hold_body(self, count: int, is_short: bool) -> bool:
+        """Hold ``count`` bytes in place of the former share, if they can be had at once.  Returns whether they can."""
+        pool = self._pool
+        more = count - self.held
+        if more > 0:
+            if pool.is_wanted or not pool.has_room(more, pool.body_limit if is_short else pool.size * 3 // 4):
+                return False
+            self._hold(more)
+        elif more < 0:
             self.held = count
+            pool.give_back(-more)
+        return True
+
+    async def wait_for_body(self, count: int) -> None:
+        """Give the former share up, wait for ``count`` bytes, and hold them.  Raises Busy."""
+        self.hold_body(0, is_short=True)
+        count = min(count, self._pool.body_limit)
+        await self._pool.take(count)
+        self.held = count
+
+    def can_spool(self) -> bool:
+        return self._memory.spool is not None and self._memory.spool.is_usable()
+
+    async def open_file(self) -> SpoolFile | None:
+        """A spool file, which is closed at the latest when the request ends.  None if no disk takes one."""
+        file = await self._memory.spool.open() if self._memory.spool else None
+        if file is not None:
+            self._files.add(file)
+        return file
+
+    def close_file(self, file: SpoolFile) -> None:
+        if file in self._files:
+            self._files.remove(file)
+            file.close()
 
     def for_answer(self, length: int) -> bool:
         """Account for an answer that is already in memory.  Returns whether it fits."""
@@ -349,7 +369,7 @@ class Share:
         if wanted <= ALLOWANCE:
             return wanted
         pool = self._pool
-        spare = 0 if pool.is_wanted else min(pool.size // 2 - pool.downloading.total, pool.free - pool.size // 4) // 3
+        spare = min(pool.size // 2 - pool.downloading.total, pool.free) // 3
         if spare < 2 * ALLOWANCE:
             return ALLOWANCE
         self._hold(wanted if wanted <= spare else 1 << spare.bit_length() - 1)
@@ -365,9 +385,11 @@ class Share:
         held, self.held = self.held, 0
         if self._downloading:
             self._pool.downloading.add(-self._downloading)
-        if self._large:
-            self._pool.large.give_back(self._large)
-        self._large = self._downloading = 0
+        if self._planned:
+            self.plan(0)
+        while self._files:
+            self._files.pop().close()
+        self._downloading = self.window = 0
         if held:
             self._pool.give_back(held)
 

@@ -16,6 +16,7 @@ from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
 from dfs.gateway.memory import DEFAULT_MEMORY, Memory
 from dfs.gateway.refusals import Refusals
+from dfs.gateway.spool import Spool
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
@@ -53,6 +54,7 @@ class GatewayConfig:
     console: str = ""
     website_domains: tuple[str, ...] = ()
     trusted_proxies: Networks = ()
+    spool: tuple[str, ...] = ()  # folders
     has_public_metrics: bool = False  # those of dfs.gateway.minio.metrics
     is_read_only: bool = False  # it serves a copy of a cluster, and must not speak for that cluster or to it
 
@@ -83,8 +85,9 @@ class Services:
 
     def __init__(self, config: GatewayConfig, runtime: Runtime, ledger: Ledger | None = None) -> None:
         self.config, self.runtime = config, runtime
-        self.memory = Memory(runtime.reactor, config.memory, ledger)
-        self.ledger = self.memory.ledger
+        self.ledger = ledger or Ledger()
+        self._spool = Spool(runtime, config.spool, self.ledger)
+        self.memory = Memory(runtime.reactor, config.memory, self.ledger, self._spool)
         self.refusals = Refusals(runtime.reactor, self.client)
         self.observers: list[Callable[[Exchange], None]] = []
         self.listeners = 0
@@ -138,6 +141,7 @@ class Services:
 
     async def close(self) -> None:
         self.refusals.stop()
+        self._spool.stop()
         if self._client is not None:
             await close_queues(self.runtime.reactor)  # the recipes of what was completed in the names of users
             await self._client.close()

@@ -35,6 +35,7 @@ from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
 
 DEFAULT_LISTEN = "tcp:9000:interface=127.0.0.1"
+DEFAULT_SPOOL = "/var/tmp"
 
 
 class Options(DaemonOptions):
@@ -64,6 +65,14 @@ class Options(DaemonOptions):
     ]
     optFlags = [["read-only", None, "Given by `dfs serve --read-only`: send no notices, and watch no provider."]]
 
+    def __init__(self) -> None:
+        super().__init__()  # type: ignore[no-untyped-call]
+        self._spool: list[str] = []
+
+    def opt_spool(self, folder: str) -> None:
+        """A folder on a disk, where slow uploads wait encrypted; repeat it for several; default: /var/tmp."""
+        self._spool.append(os.path.abspath(folder))
+
     def check(self, settings: Settings) -> None:
         login, key_file = self._login()
         if not settings[META] and not login.meta:
@@ -79,6 +88,7 @@ class Options(DaemonOptions):
             domains=parse_domains(self["domain"]) if self["domain"] else (),
             website_domains=parse_domains(self["website-domain"]) if self["website-domain"] else (),
             trusted_proxies=parse_networks(self["trusted-proxy"]) if self["trusted-proxy"] else (),
+            spool=tuple(self._spool) or (DEFAULT_SPOOL,),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),
@@ -168,7 +178,7 @@ def makeService(options: Options) -> IService:
 def build(
     options: Options, runtime: Runtime, end: Callable[[str], None] | None = None, files: OpenFiles | None = None
 ) -> IService:
-    """The server, for twistd and for `dfs serve`.  A gateway never ends by itself, and keeps no file open."""
+    """The server, for twistd and for `dfs serve`.  A gateway never ends by itself, and keeps no file open for long."""
     keep_freed_memory()
     release_when_idle(runtime.reactor)
     found = options.certificate

@@ -24,16 +24,18 @@ class Column(IntEnum):
     GUESTS = auto()
     UPLOADS = auto()
     UPLOADS_WAITING = auto()
+    SPOOL_FILES = auto()
+    SPOOL_ERROR = auto()  # an errno, while no folder takes spool files
     USERS_HELD = auto()
     USERS_WAITING = auto()
+    USERS_WAITERS = auto()
     USERS_DOWNLOADING = auto()
-    USERS_LARGE = auto()
-    USERS_LARGE_WAITING = auto()
+    USERS_PLANNED = auto()
     GUESTS_HELD = auto()
     GUESTS_WAITING = auto()
+    GUESTS_WAITERS = auto()
     GUESTS_DOWNLOADING = auto()
-    GUESTS_LARGE = auto()
-    GUESTS_LARGE_WAITING = auto()
+    GUESTS_PLANNED = auto()
 
 
 class Tally:

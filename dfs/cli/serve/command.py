@@ -353,6 +353,8 @@ def doors_of(
             raise CommandFailed(f"the console cannot be served at {console}: {reason}", "choose another --console PORT")
         flags["console"] = network.endpoint(console)
     words = tuple(f"--{flag}={value}" for flag, value in flags.items() if value)
+    if not options.read_only:
+        words += tuple(f"--spool={disk}" for disk in options.names)
     return GatewayAddresses(http, https, words, (options.external_url or "").rstrip("/"))
 
 

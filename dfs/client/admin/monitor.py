@@ -54,6 +54,7 @@ from dfs.protocol.messages import (
     Trends,
     Usage,
 )
+from dfs.protocol.messages.metrics import UploadLoad
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline
@@ -71,12 +72,14 @@ class Snapshot:
 
     :ivar status: the document of ``dfs status --json``.
     :ivar servers: the counters of each process, by role and name.
+    :ivar uploads: by gateway.
     """
 
     status: dict[str, Any]
     servers: dict[str, dict[str, Metrics]] = Factory(lambda: {"s3": {}, "meta": {}, "chunk": {}})
     buckets: list[Usage] = Factory(list)
     health: Health | None = None
+    uploads: dict[str, UploadLoad] = Factory(dict)
 
 
 async def gather_facts(
@@ -249,6 +252,7 @@ class Monitor:
         into.servers["meta"][member["name"]] = answer.own
         if member["name"] == into.status["leader"]:  # a former leader has older counts
             into.servers["s3"] = {gateway.name: gateway.metrics for gateway in answer.gateways}
+            into.uploads = {gateway.name: gateway.uploads for gateway in answer.gateways if gateway.uploads}
 
     async def _node(self, into: Snapshot, node: dict[str, Any]) -> None:
         pool = self._context.pool

@@ -14,7 +14,7 @@ from attrs import frozen
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.health import Health
 from dfs.protocol.messages import Usage
-from dfs.protocol.messages.metrics import BOUNDS, Histogram, Metrics
+from dfs.protocol.messages.metrics import BOUNDS, Histogram, Metrics, UploadLoad
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 STATES = ("alive", "suspect", "dead", "maintenance", "draining", "drained")
@@ -106,6 +106,7 @@ def exposition(snapshot: Snapshot | None) -> str:
         families += _mirrors(document.get("mirrors", ()))
         for role, servers in snapshot.servers.items():
             families += _data_path(role, servers)
+        families += _uploads(snapshot.uploads)
     return "".join(family.text() for family in families)
 
 
@@ -212,6 +213,14 @@ def _data_path(role: str, servers: Mapping[str, Metrics]) -> Iterable[Family | H
     if role == "s3":
         waits = tuple((node, metrics.first_byte) for node, metrics in nodes if metrics.first_byte is not None)
         yield Histograms("s3_first_byte_seconds", "Time until the first byte of a download.", waits)
+
+
+def _uploads(gateways: Mapping[str, UploadLoad]) -> Iterable[Family]:
+    nodes = [({"node": name}, load) for name, load in sorted(gateways.items())]
+    spooled = tuple((node, load.spooled) for node, load in nodes)
+    yield Family("s3_spooled_chunks", "Chunks on the gateway's disk: the sender is slow, or memory is short.", spooled)
+    waiting = tuple(({**node, "reason": load.reason}, load.waiting) for node, load in nodes)
+    yield Family("s3_waiting_uploads", "Uploads that wait for memory; reason is empty unless that lasts.", waiting)
 
 
 def _outcomes(node: Labels, metrics: Metrics) -> Iterable[Sample]:

@@ -76,6 +76,10 @@ CURES = {
         "Name only a proxy of your own: it may speak for any address.",
         "Until then its clients have no address in the audit log, and a policy by address or by HTTPS refuses them.",
     ),
+    ProblemKind.UPLOADS_WAIT: Advice(
+        "Free space on the gateway's disks if they are full, or else raise DFS_GATEWAY_MEMORY.",
+        "This is shown for a minute after the last long wait.",
+    ),
     ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
     ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
     ProblemKind.EXPOSED_FOLDER: Advice(

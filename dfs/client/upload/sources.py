@@ -70,6 +70,13 @@ class IResizableSource(ISource):
         or 0.  A source that cannot tell yet may raise Outgrown in place of its first body."""
 
 
+class IReceivingSource(IResizableSource):
+    """A source whose bytes come from the network.  It has no holes, and keeps each chunk until that is stored."""
+
+    def stored(body: ChunkBody) -> None:
+        """Free what is kept of a chunk, which is durable and will not be read again."""
+
+
 class Outgrown(Exception):
     """A stream has turned out to be long.  It starts again from its first byte, in chunks of ``chunk_size``."""
 

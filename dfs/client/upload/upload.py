@@ -32,7 +32,15 @@ from dfs.client.upload.begin import (
     with_scheme,
 )
 from dfs.client.upload.manifest import Manifest, ManifestFolder
-from dfs.client.upload.sources import ChunkBody, IResizableSource, ISource, Outgrown, PathSource, StreamSource
+from dfs.client.upload.sources import (
+    ChunkBody,
+    IReceivingSource,
+    IResizableSource,
+    ISource,
+    Outgrown,
+    PathSource,
+    StreamSource,
+)
 from dfs.client.upload.store_chunk import ChunkUploader, Stored
 from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
@@ -137,6 +145,8 @@ class Upload:
             self.sent += stored.sent
             self.resumed += stored.resumed
             self.degraded = self.degraded or stored.degraded
+            if IReceivingSource.providedBy(self._source):
+                self._source.stored(body)
             del body, taken  # else each worker that waits keeps the bytes of a chunk, beyond the bound
 
     async def _store(self, body: ChunkBody, held: int) -> Stored:
@@ -247,7 +257,8 @@ async def upload_stream(
     size, an upload that does not fit is refused before the first byte."""
     began = context.runtime.reactor.seconds()
     options = await with_scheme(context, options, source.size)
-    if isinstance(source, StreamSource) and source.size:  # other sources may have holes
+    has_no_holes = isinstance(source, StreamSource) or IReceivingSource.providedBy(source)
+    if has_no_holes and source.size:
         await check_room(context, options, source.size)
     chunk_size = options.chunk_size_for(None)
     if options.chunk_size is None and IResizableSource.providedBy(source):

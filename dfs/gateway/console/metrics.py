@@ -23,6 +23,7 @@ from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.gateway.unknown_proxies import UnknownProxies
+from dfs.gateway.upload_waits import UploadWaits
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
 from dfs.runtime.address import Address
@@ -48,6 +49,7 @@ class Reporter:
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
         self._proxies = UnknownProxies(services.runtime.reactor.seconds)
+        self._waits = UploadWaits(services.runtime.reactor.seconds, services.ledger)
         services.observers += [self._count, self._proxies.observe]
 
     def start(self, addresses: Sequence[Any]) -> None:
@@ -104,6 +106,7 @@ class Reporter:
                 self._outages(),
                 platform(),
                 self._proxies.recent(),
+                self._waits.sample(),
             )
             await monitor.report(report)
             if not stopping:

@@ -59,7 +59,7 @@ class Evidence:
                 return True
             case ProblemKind.EVENTS_LATE | ProblemKind.EVENTS_LOST:
                 return True
-            case ProblemKind.UNKNOWN_PROXY:
+            case ProblemKind.UNKNOWN_PROXY | ProblemKind.UPLOADS_WAIT:
                 return True
             case ProblemKind.UNREADABLE:
                 return health.can_read is True

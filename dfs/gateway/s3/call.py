@@ -192,7 +192,8 @@ class Call:
         return Payload(self.request, self.sender.signature, self.sender.signing_key, threads, claimed, algorithm)
 
     async def document(self, own_checksum: bool = True) -> Element:
-        return await documents.parse(self.payload(own_checksum=own_checksum).pieces())
+        too_long = S3Error("MaxMessageLengthExceeded", f"a document has at most {documents.MAX_DOCUMENT} bytes")
+        return documents.parse(await self.payload(own_checksum=own_checksum).read(documents.MAX_DOCUMENT, too_long))
 
     async def visible(self, actions: int = ALL_ACTIONS) -> Callable[[str], bool]:
         """Tells of a folder whether the user has any right in it, or by a policy one of these actions."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import AsyncIterator
 from functools import lru_cache
 from typing import Any
 from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
@@ -95,15 +94,12 @@ class _Builder(TreeBuilder):
         raise ParseError("it has a DOCTYPE")
 
 
-async def parse(pieces: AsyncIterator[bytes]) -> Element:
+def parse(content: bytes) -> Element:
     """An empty body gives an element without children.  Raises S3Error."""
-    parser, length = XMLParser(target=_Builder()), 0
+    parser = XMLParser(target=_Builder())
     try:
-        async for piece in pieces:
-            if (length := length + len(piece)) > MAX_DOCUMENT:
-                raise S3Error("MaxMessageLengthExceeded", f"a document has at most {MAX_DOCUMENT} bytes")
-            parser.feed(piece)
-        root: Element = parser.close() if length else Element("")
+        parser.feed(content)
+        root: Element = parser.close() if content else Element("")
     except (ParseError, ValueError, LookupError) as error:  # the last two for its encoding
         raise S3Error("MalformedXML", f"the body is no valid document: {error}") from None
     return root

@@ -15,7 +15,6 @@ from attrs import evolve
 
 from dfs.client import s3_metadata as metadata
 from dfs.gateway.http import Response
-from dfs.gateway.memory import PART_CHUNK
 from dfs.gateway.s3 import checksums, conditions, lifecycle, locks, versions
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.checksums import COMPOSITE, FULL_OBJECT
@@ -26,13 +25,12 @@ from dfs.gateway.s3.objects import copy_source, source_header
 from dfs.protocol.errors import FileNotFound, UploadGone
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part
 from dfs.protocol.messages.multipart import MAX_PARTS
-from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, NOTHING, Properties
+from dfs.protocol.values import CHECKSUM, ETAG, NOTHING, Properties
 
 MIN_PART = 5 << 20  # bytes of each part but the last
 LAST_ID = (1 << 64) - 1
 WANTED_CHECKSUM = f"{metadata.S3}checksum"  # of an open upload: the algorithm, ":" and the type
 OWNERS = {"Initiator": OWNER, "Owner": OWNER, "StorageClass": "STANDARD"}
-FEW_REQUESTS = 16  # beyond them parts get the usual, smaller chunks: each request holds one in memory
 
 
 def _show_id(upload: MultipartUpload) -> str:
@@ -90,7 +88,7 @@ async def upload_part(call: Call) -> Response:
     place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
     chosen = call.services.config.chunk_size
-    source = await payload.stream(chosen, PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else CHUNK_SIZE)
+    source = payload.stream(chosen, is_part=True)
     describe = partial(payload.describe, Properties())
     await call.fs.multipart.upload_part(upload, place, source, describe, chunk_size=chosen)
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})

@@ -1,6 +1,6 @@
 """The body of a request: ``aws-chunked`` is decoded, and length, signatures and checksums are compared.
 
-A check that fails raises from the iterator in place of its end.  So an upload that reads from it never commits.
+A check that fails raises before the last chunk is handed over.  So an upload that reads from it never commits.
 
 ::
 
@@ -11,26 +11,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Iterator
-from functools import partial
 from hashlib import sha256
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from dfs.client.destination import within
-from dfs.client.upload.sources import StreamSource, from_iterator
-from dfs.disk.real import rest_of
+from dfs.gateway.bodies import BodyReader, BodySource
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums
 from dfs.gateway.s3.auth.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
 from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
-from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, Properties
+from dfs.protocol.values import CHECKSUM, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
-BATCH = 1 << 20  # bytes that are hashed at once
-MAX_PIECES = 256  # of one batch
 MAX_FRAMING = 4096  # bytes between two chunks, and behind the last
 SIGNED_CHUNKS = (f"STREAMING-{ALGORITHM}-PAYLOAD", f"STREAMING-{ALGORITHM}-PAYLOAD-TRAILER")
 STREAMING = (*SIGNED_CHUNKS, f"STREAMING-{UNSIGNED}-TRAILER")
@@ -122,6 +117,7 @@ class Payload:
         self._algorithm = algorithm or sent or checksums.known(headers.get("x-amz-sdk-checksum-algorithm", ""))
         wanted = {"MD5", sent, self._trailer, self._algorithm, self._sha256 and "SHA256"}
         self._hashes = {name: checksums.new(name) for name in wanted if name}
+        self._hashing: list[Deferred[Any]] = []
 
     @property
     def etag(self) -> str:
@@ -139,70 +135,59 @@ class Payload:
         """The whole of a short body.  One that announces more than ``limit`` bytes is refused unread."""
         if (self._length or 0) > limit:
             raise too_long
-        content = b""
-        async for piece in self.pieces():
-            if len(content := content + piece) > limit:
-                raise too_long
-        return content
+        return await self._reader().read(limit, too_long)
 
-    async def source(self, chunk_size: int | None) -> bytes | StreamSource:
+    async def source(self, chunk_size: int | None) -> bytes | BodySource:
         """
         The body as the source of an upload.  A small or medium body is read now, so that it can travel together with
         others.
         """
         if self._length is not None and self._length <= MAX_MEDIUM:
-            return b"".join([piece async for piece in self.pieces()])
-        return await self.stream(chunk_size)
+            return await self._reader().read(MAX_MEDIUM, self._wrong_length())
+        return self.stream(chunk_size)
 
-    async def stream(self, chunk_size: int | None, usual: int | None = None) -> StreamSource:
+    def stream(self, chunk_size: int | None, is_part: bool = False) -> BodySource:
         """
         The body as a streaming source for an upload.  The source tells the announced length, so the cluster refuses
         what does not fit before the body is asked for.
-
-        :param chunk_size: the owner's choice.  Without one the request's share decides, once the folder is known.
-        :param usual: see :meth:`dfs.gateway.memory.Share.for_chunks`.
         """
-        share, source = self._request.share, from_iterator(self.pieces(), chunk_size or CHUNK_SIZE)
-        if chunk_size:
-            await share.for_body(self._length, chunk_size)
-        source.afford = partial(share.for_chunks, self._length, usual=usual if self._length else CHUNK_SIZE)
-        source.size = self._length
-        return source
+        return BodySource(self._request.share, self._reader(), self._length, chunk_size, is_part)
 
-    async def pieces(self) -> AsyncIterator[bytes]:
-        """Yield the body's bytes, and verify them at the end.  Threads hash one batch while the next is received."""
-        hashing: list[Deferred[Any]] = []
-        async for batch in self._batches():
-            while hashing:
-                await hashing.pop()
-            for name, state in self._hashes.items():
-                if len(batch) <= MAX_SMALL or name in checksums.CRCS:  # quicker than the way to a thread
-                    state.update(batch)
-                else:
-                    hashing.append(self._threads.run(state.update, batch))
-            yield batch
-        while hashing:
-            await hashing.pop()
-        self._compare(self._decoder.finish() if self._decoder else {})
+    def _reader(self) -> BodyReader:
+        return BodyReader(self._request.share, self._decoded(), self._length, self)
 
-    async def _batches(self) -> AsyncIterator[bytes]:
-        await self._request.share.for_body(self._request.length)
-        batch: list[memoryview] = []
-        length = given = 0
+    async def _decoded(self) -> AsyncIterator[bytes | memoryview]:
+        """Yield the body's bytes as they arrive.  It keeps none of them while it waits for more."""
+        length = 0
         async for received in self._request.body():
-            for content in self._decoder.feed(received) if self._decoder else (memoryview(received),):
-                batch.append(content)
+            for content in self._decoder.feed(received) if self._decoder else (received,):
                 length += len(content)
-            if self._length is not None and length > self._length:
-                break
-            if len(batch) >= MAX_PIECES:
-                batch = [memoryview(b"".join(batch))]
-            while length - given >= BATCH:  # of exactly this length, so that an upload need not cut and join them again
-                joined, batch, given = b"".join(within(0, BATCH, 0, batch)[1]), rest_of(batch, BATCH), given + BATCH
-                yield joined
+                if self._length is not None and length > self._length:
+                    raise self._wrong_length()
+                yield content
+                del content
+            del received
         if self._length not in (None, length):
-            raise S3Error("IncompleteBody", f"the body does not have the {self._length} bytes that were announced")
-        yield b"".join(batch)
+            raise self._wrong_length()
+
+    def _wrong_length(self) -> S3Error:
+        return S3Error("IncompleteBody", f"the body does not have the {self._length} bytes that were announced")
+
+    async def update(self, content: bytes) -> None:
+        """Hash the next bytes.  Threads hash one batch while the next is received."""
+        while self._hashing:
+            await self._hashing.pop()
+        for name, state in self._hashes.items():
+            if len(content) <= MAX_SMALL or name in checksums.CRCS:  # quicker than the way to a thread
+                state.update(content)
+            else:
+                self._hashing.append(self._threads.run(state.update, content))
+
+    async def finish(self) -> None:
+        """Compare the whole body with its checksums."""
+        while self._hashing:
+            await self._hashing.pop()
+        self._compare(self._decoder.finish() if self._decoder else {})
 
     def _compare(self, trailers: dict[str, str]) -> None:
         if self._sha256 and self._hashes["SHA256"].hexdigest() != self._sha256:

@@ -2,6 +2,7 @@
 
 import io
 import json
+import tempfile
 import time
 from http.client import HTTPResponse
 from types import SimpleNamespace
@@ -51,7 +52,8 @@ class GatewayCase(SynchronousTestCase):
         cluster.start()
         cluster.run(cluster.wait_ready())
         self.meta = cluster.leader().host
-        self.gateway = Gateway(GatewayConfig((cluster.meta_addresses,), cluster.login, **self.options), host.runtime)
+        options = {"spool": (tempfile.gettempdir(),), **self.options}
+        self.gateway = Gateway(GatewayConfig((cluster.meta_addresses,), cluster.login, **options), host.runtime)
         self.fs = cluster.run(self.gateway.services.client())
         self.keys = cluster.login.access_key_id, cluster.login.secret_access_key
         self.s3 = self.boto(self.keys)

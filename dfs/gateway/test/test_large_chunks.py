@@ -5,9 +5,10 @@ from random import Random
 from attrs import evolve
 
 from dfs.client.context.policies import FRESH
-from dfs.gateway.memory import LONGEST_TURN, QUICK
+from dfs.gateway.http import LOOK
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.tables import schema
+from dfs.runtime.ledger import Column
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.test.test_large_chunks import rows
 
@@ -59,32 +60,28 @@ class LargeChunkTests(GatewayCase):
         self.assertEqual(self.pool.free, self.pool.size)
 
     def test_slow_client(self):
-        """A body waits for a large share only while these change hands.  Behind a slow client it takes less."""
-        slow = self.announce("slow", 1 << 30)
-        self.advance(0.5)
-        second = self.announce("second", 1 << 30)
-        self.advance(0.5)
-        self.assertEqual([b" 100 " in each.value() for each in (slow, second)], [True, False])
-        self.advance(LONGEST_TURN / QUICK)
-        self.assertIn(b" 100 ", second.value())
-        third = self.announce("third", 1 << 30)
-        self.advance(0.5)
-        self.assertIn(b" 100 ", third.value())
-        self.assertEqual(self.pool.size - self.pool.free, (35 + 11 + 11) * MIB)
-        self.assertTrue(slow.connected)
-
-    def test_turns(self):
-        """While chunks queue for the cluster a body waits longer, and gets the large share of a request that ends."""
-        uploads = self.gateway.services.http.memory.uploads
-        self.assertEqual([uploads.acquire(uploads.size).called for _ in range(2)], [True, False])
+        """No body waits for large chunks.  Beside a fast one it takes smaller ones, and a slow one does not count."""
         first = self.announce("first", 1 << 30)
-        self.advance(1)
+        self.advance(0.2)
         second = self.announce("second", 1 << 30)
-        self.advance(5)
-        first.protocol.cut()
-        self.advance(1)
-        self.assertIn(b" 100 ", second.value())
-        self.assertEqual(self.pool.size - self.pool.free, 35 * MIB)
+        self.advance(0.2)
+        self.assertEqual([b" 100 " in each.value() for each in (first, second)], [True, True])
+        self.assertEqual((self.pool.planned.total, self.pool.held.total), ((35 + 11) * MIB, 0))
+        self.advance(2 * LOOK)
+        self.s3.put_object(**BOX, Key="fast", Body=LARGE)
+        self.assertEqual(self.chunk_size("fast"), 32 * MIB)
+
+    def test_spooled_chunk_is_coded(self):
+        """A stream that pauses in its first chunk still gets a large one, which is coded from the spool."""
+        headers = self.signed("PUT", "/box/paused") | {"Transfer-Encoding": "chunked"}
+        socket = self.begin("PUT", "/box/paused", b"", headers)
+        socket.protocol.dataReceived(b"%x\r\n%b" % (len(LARGE), LARGE[:100_000]))
+        self.advance(3 * LOOK)
+        self.assertEqual(self.gateway.services.ledger[Column.SPOOL_FILES].total, 1)
+        socket.protocol.dataReceived(LARGE[100_000:] + b"\r\n0\r\n\r\n")
+        self.assertEqual(self.answer(socket).status, 200)
+        self.assertEqual(self.chunk_size("paused"), 32 * MIB)
+        self.assertTrue(self.get("paused") == LARGE)
 
     def test_chosen_size(self):
         """The owner's chunk size holds for short and long bodies."""

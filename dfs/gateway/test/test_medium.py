@@ -41,7 +41,7 @@ class MediumTests(GatewayCase):
         self.assertEqual(self.round_trip(MAX_MEDIUM), [True] * 3)
 
     def test_long_chunks(self):
-        """A body of 16 MiB gets chunks of 8 MiB, but not while half of the gateway's memory is taken."""
+        """A body of 16 MiB gets chunks of 8 MiB, but not while half of the gateway's memory is planned for others."""
         content, pool = sample(1 << 20) * 16, self.gateway.services.http.memory.users
         self.s3.put_object(**BOX, Key="long", Body=content)
         info = self.cluster.run(self.fs.stat("box/long"))
@@ -49,8 +49,8 @@ class MediumTests(GatewayCase):
         self.assertTrue(self.get("long") == content)
         share = Share(self.gateway.services.http.memory)
         share.trust()
-        pool.held.set(pool.size - pool.size // 2)
-        self.assertEqual(self.successResultOf(share.for_chunks(1 << 30, 0)), 4 << 20)
+        pool.planned.set(pool.size - pool.size // 2)
+        self.assertEqual(share.choose_chunk_size(1 << 30, 0, is_part=False), 4 << 20)
 
     def test_shared_log_entry(self):
         """Of medium files that come at the same time the first goes at once, and the others share one log entry."""

@@ -1,19 +1,28 @@
 """All connections of a gateway stay within one bound of memory, and none keeps the others from working."""
 
 import gc
+import os
 import tracemalloc
+from base64 import b64encode
+from hashlib import md5
 from random import Random
 
+from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.gateway.http import LOOK, STALLED
-from dfs.gateway.memory import ALLOWANCE, PATIENCE
-from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase
+from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, Share
+from dfs.gateway.spool import RETRY_AFTER
+from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
+from dfs.gateway.upload_waits import LASTING
 from dfs.protocol.connection.buffers import KEPT, LONGEST
+from dfs.protocol.messages import ProblemKind
+from dfs.runtime.ledger import Column
 
 LARGE = Random(1).randbytes(5 << 20)
+MEDIUM = LARGE[:1_200_000]
 
 
-class MemoryTests(GatewayCase):
+class MemoryCase(GatewayCase):
     options = {"memory": LEAST_MEMORY, "replication": 1}
 
     def setUp(self):
@@ -25,6 +34,8 @@ class MemoryTests(GatewayCase):
         announced = {"Content-Length": str(len(LARGE)), "Expect": "100-continue"}
         return self.begin("PUT", f"/box/{key}", b"", announced | self.signed("PUT", f"/box/{key}"))
 
+
+class MemoryTests(MemoryCase):
     def test_stalled_downloads(self):
         """Together they hold half of the pool and their allowances; other transfers go on, byte for byte."""
         self.s3.put_object(**BOX, Key="large", Body=LARGE)
@@ -59,11 +70,129 @@ class MemoryTests(GatewayCase):
         self.gateway.services.http.collect = lambda: collections.append(True)
         self.s3.put_object(**BOX, Key="large", Body=LARGE)
         self.assertEqual((self.get("large") == LARGE, collections), (True, []))
-        for socket in self.upload("cut"), self.begin("GET", "/box/large", b"", self.signed("GET", "/box/large"), 1000):
-            self.advance(1)
+        upload = self.upload("cut")
+        upload.protocol.dataReceived(LARGE[:500_000])
+        for socket in upload, self.begin("GET", "/box/large", b"", self.signed("GET", "/box/large"), 1000):
+            self.advance(0.3)
             socket.protocol.cut()
-            self.advance(1)
+            self.advance(0.3)
         self.assertEqual(collections, [True, True])
+
+
+class SpoolTests(MemoryCase):
+    def spooled(self):
+        return self.gateway.services.ledger[Column.SPOOL_FILES].total
+
+    def test_slow_uploads(self):
+        """Many that have paused hold no memory, keep nobody waiting, and are stored byte for byte."""
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        sockets = [self.upload(number) for number in range(20)]
+        for socket in sockets:
+            socket.protocol.dataReceived(LARGE[:1_500_000])
+        self.advance(3 * LOOK)
+        self.assertEqual((self.memory.held.total, self.spooled()), (0, len(sockets)))
+        self.assertLess(tracemalloc.get_traced_memory()[0], ALLOWANCE * len(sockets))
+        tracemalloc.stop()
+
+        began = self.cluster.world.clock.seconds()
+        self.s3.put_object(**BOX, Key="fast", Body=LARGE[: 2 << 20])
+        self.assertLess(self.cluster.world.clock.seconds() - began, 1)
+
+        sockets[0].protocol.dataReceived(LARGE[1_500_000:])
+        self.assertEqual(self.answer(sockets[0]).status, 200)
+        self.assertTrue(self.get("0") == LARGE)
+        for socket in sockets[1:]:
+            socket.protocol.cut()
+        self.advance(1)
+        self.assertEqual((self.memory.held.total, self.memory.planned.total, self.spooled()), (0, 0, 0))
+
+    def test_stored_chunk_leaves_the_disk(self):
+        """An upload has only its present chunk there."""
+        socket = self.upload("long")
+        for piece in LARGE[:100_000], LARGE[100_000:-500_000]:
+            socket.protocol.dataReceived(piece)
+            self.advance(3 * LOOK)
+            self.assertEqual(self.spooled(), 1)
+
+    def test_short_memory(self):
+        """A fast upload that finds no memory goes through the spool at once, and downloads keep their share."""
+        self.memory.held.add(self.memory.body_limit)
+        self.s3.put_object(**BOX, Key="large", Body=LARGE)
+        self.assertTrue(self.get("large") == LARGE)
+        share = Share(self.gateway.services.memory)
+        share.trust()
+        self.assertGreaterEqual(share.for_download(32 << 20), 512 << 10)
+
+    def paused_medium(self, headers=()):
+        """A spooled upload that lacks the last byte of MEDIUM."""
+        signed = self.signed("PUT", "/box/medium", headers)
+        socket = self.begin("PUT", "/box/medium", MEDIUM[:-1], signed | {"Content-Length": str(len(MEDIUM))})
+        self.advance(3 * LOOK)
+        self.assertEqual((self.memory.held.total, self.spooled()), (0, 1))
+        return socket
+
+    def test_medium(self):
+        """A body that is needed whole is read back, and its checksum is compared."""
+        digest = {"Content-MD5": b64encode(md5(MEDIUM, usedforsecurity=False).digest()).decode()}
+        for last, status in (bytes([MEDIUM[-1] ^ 1]), 400), (MEDIUM[-1:], 200):
+            socket = self.paused_medium(digest)
+            socket.protocol.dataReceived(last)
+            self.assertEqual(self.answer(socket).status, status)
+        self.assertTrue(self.get("medium") == MEDIUM)
+
+    def test_bytes_on_the_disk(self):
+        """They are encrypted, and if they are damaged the upload fails."""
+        socket = self.paused_medium()
+        (file,) = socket.protocol.share._files
+        stored = os.pread(file._file.fileno(), len(MEDIUM), 0)
+        self.assertGreater(len(stored), len(MEDIUM) - ALLOWANCE)
+        self.assertNotIn(MEDIUM[:16], stored)
+        os.pwrite(file._file.fileno(), bytes([stored[0] ^ 1]), 0)
+        socket.protocol.dataReceived(MEDIUM[-1:])
+        self.assertEqual(self.answer(socket).status, 503)
+        self.assertEqual(outcome(self.s3.head_object, Key="medium"), "404")
+
+    def test_stalled_upload_gives_its_connection_up(self):
+        """At the limit of connections it is closed for a new one."""
+        self.gateway.services.memory.connections = 1
+        stalled = self.upload("stalled")
+        self.advance(STALLED + LOOK)
+        self.s3.put_object(**BOX, Key="new", Body=b"x")
+        self.assertFalse(stalled.connected)
+
+
+class NoSpoolTests(MemoryCase):
+    """The only folder is missing, so bodies take the memory of a whole chunk in turn.  Three fit."""
+
+    def setUp(self):
+        self.folder = os.path.abspath(self.mktemp())
+        self.options = {**self.options, "memory": LEAST_MEMORY + (8 << 20), "spool": (self.folder,)}
+        super().setUp()
+        first = self.upload("first")  # finds the folder missing, and stays in memory
+        first.protocol.dataReceived(LARGE[:100_000])
+        self.advance(3 * LOOK)
+        first.protocol.dataReceived(LARGE[100_000:])
+        self.assertEqual(self.answer(first).status, 200)
+
+    def test_status_says_why(self):
+        """Status and the metrics name the cause of a wait that lasts.  A folder that returns is used again."""
+        reporter = self.gateway._reporter
+        reporter.name = "gateway:9000"
+        for number in range(4):
+            self.upload(number)
+        for _ in range(int(LASTING) + 3):
+            self.advance(1)
+            self.cluster.run(reporter._report())
+        snapshot = self.cluster.run(self.fs.monitor.snapshot())
+        (problem,) = (each for each in snapshot.health.problems if each.kind == ProblemKind.UPLOADS_WAIT)
+        self.assertIn("No such file or directory", problem.summary)
+        self.assertRegex(exposition(snapshot), r'dfs_s3_waiting_uploads{node="gateway:9000",reason="slow.*"} 1')
+
+        os.mkdir(self.folder)
+        self.advance(RETRY_AFTER)
+        spool = self.gateway.services.memory.spool
+        self.cluster.run(self.cluster.until(spool.is_usable, 1, "the probe"))
 
     def test_moving_queue(self):
         """An upload waits for as long as those before it get their turns."""
@@ -72,7 +201,7 @@ class MemoryTests(GatewayCase):
         moving += [self.upload(number) for number in range(3, 6)]
         self.advance(1)
         while len(moving) > 3:
-            for _ in range(int(PATIENCE) // 10):
+            for _ in range(int(QUEUE_TIMEOUT) // 10):
                 for socket in filter(lambda each: each.value(), moving):
                     socket.protocol.dataReceived(b"x")
                 self.advance(5)
@@ -97,7 +226,7 @@ class MemoryTests(GatewayCase):
         moving = [self.upload(number) for number in range(3)]
         self.advance(1)
         last = self.upload("last")
-        for _ in range(int(PATIENCE) // 5 + 1):
+        for _ in range(int(QUEUE_TIMEOUT) // 5 + 1):
             for socket in moving:
                 socket.protocol.dataReceived(b"x")
             self.advance(5)

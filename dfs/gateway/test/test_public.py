@@ -270,12 +270,11 @@ class PublicTests(PublicCase):
         self.wait(self.fs.users.set_public("box/pub/", Right.READ | Right.WRITE))
         http, clock = self.gateway.services.http, self.cluster.world.clock
         http.memory.connections = 20
-        announced = {"Content-Length": str(5 << 20), "Expect": "100-continue"}
         for number in range(5):
-            self.begin("PUT", f"/box/pub/{number}", b"", announced)
+            self.begin("PUT", f"/box/pub/{number}", bytes(200_000), {"Content-Length": str(5 << 20)})
             self.begin("GET", "/box/pub/large", room=1)
-        clock.advance(1)
-        self.assertEqual((http.memory.guests.is_wanted, http.memory.users.free), (True, http.memory.users.size))
+        clock.advance(0.5)
+        self.assertEqual((http.memory.guests.held.total > 0, http.memory.users.held.total), (True, 0))
         self.assertEqual(self.status("GET /box/pub/small"), [503])
         for _ in range(20):
             self.begin("POST", "/box", b"", {"Content-Length": "1000", "Content-Type": FORM_TYPE})

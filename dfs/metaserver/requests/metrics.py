@@ -115,6 +115,12 @@ class MetricsRequests:
         self._services.alarms.replace(ProblemKind.PROVIDER, outages)
         reports = [self._gateways[each.name][1] for each in found if not each.is_silent]
         self._services.alarms.replace(ProblemKind.UNKNOWN_PROXY, _proxy_alarms(reports))
+        waits = {
+            report.name: f"uploads wait for memory at the gateway {report.name}: {report.uploads.reason}"
+            for report in reports
+            if report.uploads and report.uploads.reason
+        }
+        self._services.alarms.replace(ProblemKind.UPLOADS_WAIT, waits)
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:

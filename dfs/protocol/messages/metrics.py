@@ -59,6 +59,20 @@ class Metrics:
 
 
 @record
+class UploadLoad:
+    """The uploads of a gateway that are not simply in memory.
+
+    :ivar spooled: chunks that are gathered on a disk, because their sender is slow or memory is short.
+    :ivar waiting: uploads that wait for memory.
+    :ivar reason: why they wait, if that has lasted lately; else "".
+    """
+
+    spooled: U32
+    waiting: U32
+    reason: Annotated[str, Text(255)]
+
+
+@record
 class ReportGateway:
     """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory.
 
@@ -77,6 +91,7 @@ class ReportGateway:
     outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(6)] = ()
     platform: Annotated[str, Text(16), Since(7)] = ""
     unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(8)] = ()
+    uploads: Annotated[UploadLoad | None, Since(8)] = None
 
 
 @record

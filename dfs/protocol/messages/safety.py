@@ -64,6 +64,7 @@ class ProblemKind(enum.StrEnum):
     TOO_OLD = "too-old"  # the server; of a problem, none
     GATEWAY = "gateway"  # its name
     UNKNOWN_PROXY = "unknown-proxy"  # none
+    UPLOADS_WAIT = "uploads-wait"  # the gateway
     MIRROR = "mirror"  # its name
     EVENTS_LATE = "events-late"  # the name of the target
     EVENTS_LOST = "events-lost"  # the top folder

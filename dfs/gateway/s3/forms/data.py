@@ -47,8 +47,10 @@ class FormData:
                         self._outside += end - start
                     for event in parser.parse(bytes(piece[start:end])):
                         yield event
+                        del event
                         self._check_length()
                     start = end
+                del piece  # or it would stay in memory while the sender is silent
             parser.close()
         except (MultipartError, UnicodeError) as error:
             raise _malformed(error) from None
@@ -84,6 +86,7 @@ class FormData:
                 self._outside += STEP // 32  # their bytes may lie in the file's last piece, which was not counted
             elif self._in_file:
                 yield bytes(event)
+            del event
 
 
 def _expanded(values: dict[str, bytearray], filename: str) -> dict[str, str]:

@@ -35,7 +35,6 @@ class Form:
     sender: Sender
     request: Request
     fields: dict[str, str]
-    length: int | None  # of the whole body
 
     @property
     def key(self) -> str:
@@ -44,7 +43,6 @@ class Form:
     async def store(self, call: Call) -> Response:
         """Upload the file, and answer as the form asks."""
         redirect = self._redirect()
-        await call.request.share.for_body(self.length)  # a file of unknown length would take the largest share
         headers = (await objects.put_object(call)).headers
         if redirect:
             stored = urlencode({"bucket": call.bucket, "key": call.key, "etag": headers["ETag"]})
@@ -87,9 +85,7 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
         file, headers["content-length"] = _once(content), str(len(content))
     else:
         headers["transfer-encoding"] = "chunked"
-    return Form(
-        sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields, request.length
-    )
+    return Form(sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields)
 
 
 async def _headers(fields: dict[str, str]) -> dict[str, str]:
@@ -98,7 +94,7 @@ async def _headers(fields: dict[str, str]) -> dict[str, str]:
     named = {RENAMED.get(name, name): value for name, value in fields.items()}
     headers = {name: value for name, value in named.items() if name in AS_HEADERS or name.startswith("x-amz-")}
     if fields.get("tagging"):
-        headers["x-amz-tagging"] = urlencode(tags.tags_in(await documents.parse(_once(fields["tagging"].encode()))))
+        headers["x-amz-tagging"] = urlencode(tags.tags_in(documents.parse(fields["tagging"].encode())))
     return {name: metadata.header_value(value) for name, value in headers.items()}
 
 
@@ -117,5 +113,6 @@ async def _limited(pieces: AsyncIterator[bytes], least: int, most: int) -> Async
         if (size := size + len(piece)) > most:
             raise _too_large(most)
         yield piece
+        del piece  # or it would stay in memory while the sender is silent
     if size < least:
         raise S3Error("EntityTooSmall", f"the form needs a file of at least {least} bytes", MinSizeAllowed=str(least))

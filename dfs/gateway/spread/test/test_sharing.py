@@ -45,7 +45,7 @@ class MemoryTests(SynchronousTestCase):
 
     def test_pool(self):
         """Bodies wait for the memory that another process holds, in turn."""
-        size = self.one.users.size
+        size = self.one.users.body_limit
         self.assert_turns(lambda m: Deferred.fromCoroutine(m.users.take(size)), lambda m: m.users.give_back(size))
 
     def test_uploads(self):
@@ -62,7 +62,7 @@ class MemoryTests(SynchronousTestCase):
 
     def test_ended_process(self):
         """A stalled client is in the way of another process too, and what an ended process held is free."""
-        self.successResultOf(Deferred.fromCoroutine(self.two.users.take(self.two.users.size)))
+        self.successResultOf(Deferred.fromCoroutine(self.two.users.take(self.two.users.body_limit)))
         waiting = Deferred.fromCoroutine(self.one.users.take(1))
         self.assertTrue(self.two.users.is_wanted)
         self.one.ledger.clear(1)

@@ -19,6 +19,7 @@ from dfs.protocol.limits import MAX_COMMITS, MAX_NODES
 from dfs.protocol.messages import CommitChunks, GetFile, GetStatus, Lease, Operation, ReplaceChunk
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.health import ReportHealth
+from dfs.protocol.messages.metrics import UploadLoad
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
 from dfs.protocol.values import FileId, Generation, Purpose, Role
@@ -57,12 +58,14 @@ class GoldenTests(SynchronousTestCase):
         older = wire.encode(wire.for_level(report, 5))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), "0000000005302e342e30")
 
-    def test_origin_of_level_8(self) -> None:
-        """What a gateway says of proxies follows the fields of level 7, and an older server is sent none of it."""
+    def test_gateways_of_level_8(self) -> None:
+        """What gateways say of proxies and uploads follows the fields of level 7, and older servers get none."""
         metrics = messages.Metrics(0, 0, 0, 0, 0, (), (), None)
+        report = messages.ReportGateway("g", "", metrics, platform="pod")
         for request, added in (
             (messages.AsUser(None, 1, (), facts=messages.Facts(has_unknown_scheme=True)), "01"),
-            (messages.ReportGateway("g", "", metrics, platform="pod", unknown_proxies=("::1",)), "000100033a3a31"),
+            (attrs.evolve(report, unknown_proxies=("::1",)), "000100033a3a3100"),
+            (attrs.evolve(report, uploads=UploadLoad(1, 2, "x")), "0000010000000100000002000178"),
         ):
             older = wire.encode(wire.request_for_level(request, 7))
             self.assertEqual(wire.encode(request).removeprefix(older).hex(), added)

@@ -1,0 +1,190 @@
+"""Temporary files for the bodies that do not stay in memory: those of slow senders, and those for which it is short.
+
+A file holds at most one chunk.  It has no name, so a crash leaves nothing behind.  It is encrypted with a key that only
+this process has, so the plain bytes reach no disk, whether the cluster's disks are encrypted or not.  Each block has a
+CRC, because the client's checksums were compared before the bytes went to the disk.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import tempfile
+from collections import deque
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import BinaryIO
+
+from attrs import define
+from crc32c import crc32c
+from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from dfs.client.errors import LocalFileError
+from dfs.client.upload.sources import READ
+from dfs.protocol.errors import Busy
+from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.ledger import Column, Ledger
+
+MIN_FREE = 256 << 20  # bytes that a disk must have free for a new file
+RETRY_AFTER = 10.0  # seconds for which a folder is left alone after a failure
+KEY_LENGTH = 16
+AES_BLOCK = 16
+_log = Logger()
+
+
+@define
+class _Folder:
+    """A place for files.  Each has a thread of its own, so a disk that hangs holds up only its own files."""
+
+    path: str
+    lane: ILane | None = None
+    error: int = 0  # the errno of its last failure; 0 while it works
+    retry_at: float = 0.0
+
+
+def _create(folder: str) -> BinaryIO:
+    """Open a file without a name.  Blocks; raises OSError."""
+    space = os.statvfs(folder)
+    if space.f_bavail * space.f_frsize < MIN_FREE:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    return tempfile.TemporaryFile(dir=folder, buffering=0)
+
+
+def _close(file: BinaryIO) -> None:
+    """Blocks.  An error does not matter, since nobody wants the bytes any more."""
+    with suppress(OSError):
+        file.close()
+
+
+class Spool:
+    """The folders that take temporary files, in turn."""
+
+    def __init__(self, runtime: Runtime, folders: Sequence[str], ledger: Ledger) -> None:
+        self._runtime = runtime
+        self._folders = deque(map(_Folder, folders))
+        self._open_files = ledger[Column.SPOOL_FILES]
+        self._error = ledger[Column.SPOOL_ERROR]
+        self._is_stopped = False
+
+    def is_usable(self) -> bool:
+        """Whether any folder is believed to work.  This call also starts a probe of those that failed a while ago."""
+        now = self._runtime.reactor.seconds()
+        for folder in self._folders:
+            if folder.error and now >= folder.retry_at:
+                folder.retry_at = now + RETRY_AFTER
+                _ = Deferred.fromCoroutine(self._probe(folder))
+        return any(not folder.error for folder in self._folders)
+
+    async def open(self) -> SpoolFile | None:
+        """A new file, which the caller closes.  None if no folder takes one."""
+        self._folders.rotate()
+        working = [folder for folder in self._folders if not folder.error]
+        for folder in sorted(working, key=lambda each: each.lane.depth if each.lane else 0):
+            if file := await self._open_in(folder):
+                return file
+        return None
+
+    async def _probe(self, folder: _Folder) -> None:
+        if file := await self._open_in(folder):
+            file.close()
+            self.set_error(folder, 0)
+
+    async def _open_in(self, folder: _Folder) -> SpoolFile | None:
+        if self._is_stopped:
+            return None
+        folder.lane = folder.lane or self._runtime.threads.lane(f"spool {folder.path}")
+        try:
+            file = await folder.lane.run(_create, folder.path)
+        except OSError as error:
+            self.set_error(folder, error.errno or errno.EIO)
+            return None
+        self._open_files.add(1)
+        return SpoolFile(self, folder, file, self._runtime.entropy(KEY_LENGTH))
+
+    def set_error(self, folder: _Folder, number: int) -> None:
+        """Note that a folder has failed with this errno, or with 0 that it works again."""
+        if number and not folder.error:
+            _log.warn("slow uploads cannot be kept in {path}: {reason}", path=folder.path, reason=os.strerror(number))
+        folder.error = number
+        folder.retry_at = self._runtime.reactor.seconds() + RETRY_AFTER
+        self._error.set(number if all(each.error for each in self._folders) else 0)
+
+    def discard(self, folder: _Folder, file: BinaryIO) -> None:
+        """Close a file on its folder's thread: freeing its blocks may wait for the disk."""
+        self._open_files.add(-1)
+        if folder.lane is not None and not self._is_stopped:
+            _ = folder.lane.run(_close, file)
+
+    def stop(self) -> None:
+        """End the threads, without waiting for a disk that hangs."""
+        self._is_stopped = True
+        for folder in self._folders:
+            if folder.lane is not None:
+                _ = folder.lane.stop()
+
+
+class SpoolFile:
+    """Bytes that are appended first, and then read any number of times."""
+
+    def __init__(self, spool: Spool, folder: _Folder, file: BinaryIO, key: bytes) -> None:
+        self._spool = spool
+        self._folder = folder
+        self._file = file
+        self._key = key
+        self._encryptor = self._cipher_at(0)
+        self._crcs: list[int] = []  # of each block of READ plain bytes
+        self._length = 0
+
+    def _cipher_at(self, offset: int) -> CipherContext:
+        """In counter mode the same call encrypts and decrypts.  The key is used for one file only."""
+        counter = (offset // AES_BLOCK).to_bytes(AES_BLOCK)
+        return Cipher(algorithms.AES(self._key), modes.CTR(counter)).encryptor()
+
+    async def append(self, pieces: Sequence[bytes]) -> None:
+        """Write the pieces, none of which may cross a multiple of READ.  Raises Busy."""
+        assert self._folder.lane is not None
+        try:
+            await self._folder.lane.run(self._write, pieces)
+        except OSError as error:
+            self._spool.set_error(self._folder, error.errno or errno.EIO)
+            raise Busy(f"the gateway could not keep the body on its disk: {error.strerror}; try again") from None
+
+    def _write(self, pieces: Sequence[bytes]) -> None:
+        for piece in pieces:
+            within = self._length % READ
+            assert 0 < len(piece) <= READ - within
+            self._crcs.append(crc32c(piece, self._crcs.pop() if within else 0))
+            self._length += len(piece)
+
+            unwritten = memoryview(self._encryptor.update(piece))
+            while unwritten:
+                unwritten = unwritten[self._file.write(unwritten) :]
+
+    async def read_all(self) -> bytes:
+        """Read and verify all bytes.  Raises LocalFileError."""
+        assert self._folder.lane is not None
+        content: bytes = await self._folder.lane.run(lambda: b"".join(map(self._block, range(len(self._crcs)))))
+        return content
+
+    def read(self, offset: int, length: int) -> memoryview:
+        """Read and verify a range.  Blocks: runs on a thread.  Raises LocalFileError."""
+        first, within = divmod(offset, READ)
+        blocks = [self._block(number) for number in range(first, (offset + length - 1) // READ + 1)]
+        return memoryview(b"".join(blocks))[within : within + length]
+
+    def _block(self, number: int) -> bytes:
+        start = number * READ
+        try:
+            stored = os.pread(self._file.fileno(), min(READ, self._length - start), start)
+        except (OSError, ValueError) as error:  # the second if its request has ended meanwhile
+            raise LocalFileError(f"the gateway cannot read the body from its disk: {error}", "send it again") from error
+        block = self._cipher_at(start).update(stored)
+        if crc32c(block) != self._crcs[number]:
+            raise LocalFileError("the gateway's disk has damaged the body", "send it again")
+        return block
+
+    def close(self) -> None:
+        """Give the space back.  Call it once."""
+        self._spool.discard(self._folder, self._file)
