@@ -2,9 +2,10 @@
 
     python tools/extras.py [--system]
 
-Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Helm and Kubernetes' API server into .build/.
-With --system, Debian's packages are installed too, and root gets a small system in .build/.  The laboratory boots it,
-and builds the container image on it, with the Docker of tools/engine.sh if the machine has none.
+Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Traefik, Helm and Kubernetes' API server into
+.build/.  With --system, Debian's packages are installed too, its reverse proxies are unpacked into .build/, and root
+gets a small system there.  The laboratory boots it, and builds the container image on it, with the Docker of
+tools/engine.sh if the machine has none.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
@@ -26,6 +27,8 @@ AXE = ROOT / ".build" / "axe"
 OIDC = ROOT / ".build" / "oidc"
 MINIO = ROOT / ".build" / "minio"
 KUBERNETES = ROOT / ".build" / "kubernetes"
+PROXIES = ROOT / ".build" / "proxies"
+TRAEFIK = ROOT / ".build" / "traefik"
 SYSTEM = ROOT / ".build" / "system"
 ENGINE = ROOT / "tools" / "engine.sh"
 PACKAGES = {
@@ -68,6 +71,23 @@ def install_packages() -> None:
             for packages in missing:
                 if not apt_install(*packages.split()):
                     could_not(packages)
+
+
+def unpack_proxies() -> None:
+    """Unpack Debian's proxies, and the libraries that they lack.  To install them would start their services."""
+    missing = [name for name in ("nginx", "caddy", "haproxy") if not shutil.which(name)]
+    if PROXIES.exists() or not missing:
+        return
+    say(f"unpacking {' '.join(missing)}")
+    with tempfile.TemporaryDirectory(dir=PROXIES.parent) as folder:
+        unpacked = Path(folder, "unpacked")
+        Path(folder, "partial").mkdir()  # apt wants it
+        is_fetched = apt_install("--download-only", "-o", f"Dir::Cache::archives={folder}", *missing)
+        unpack = [["dpkg-deb", "--extract", str(package), str(unpacked)] for package in Path(folder).glob("*.deb")]
+        if is_fetched and unpack and all(run(command, APT_TIMEOUT) for command in unpack):
+            unpacked.rename(PROXIES)
+        else:
+            could_not(" and ".join(missing))
 
 
 def install_playwright() -> None:
@@ -125,6 +145,7 @@ def main() -> None:
     LOG.parent.mkdir(exist_ok=True)
     if options.system:
         install_packages()
+        unpack_proxies()
     with ThreadPoolExecutor(1) as beside:
         system = beside.submit(install_engine if options.system else lambda: None)
         install_playwright()
@@ -132,6 +153,7 @@ def main() -> None:
         install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
         if not shutil.which("minio"):
             install_by_micromamba("MinIO", MINIO / "bin" / "minio", "minio-server")
+        install_by_micromamba("Traefik", TRAEFIK / "bin" / "traefik", "traefik")
         helm = KUBERNETES / "bin" / "helm"
         install_by_micromamba("Kubernetes", helm, "kubernetes-helm", "kubernetes-server", "etcd")
         system.result()
