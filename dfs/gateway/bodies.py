@@ -6,7 +6,7 @@ fill one.  So a chunk takes memory from its request's share as it grows, and mov
 - the sender is slow or silent, or
 - the pool has no memory for its next bytes.
 
-Nobody waits for a sender, and no sender waits for memory.  There are two exceptions:
+So nobody waits long for another sender.  A body waits for memory in two cases only:
 
 - A body that is needed whole, and was spooled, waits for memory once its last byte has come.
 - While no disk takes spool files, a body waits for the memory of a whole chunk before it is asked for.
@@ -30,6 +30,7 @@ from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.values import CHUNK_SIZE
 
 MIN_RATE = 1 << 20  # bytes a second; a sender below it is slow
+PROVEN = 256 << 10  # bytes after which a sender that was not found slow counts as fast
 MEASURE_FOR = 0.5  # seconds at least
 SPOOL_STEP = FREE_BODY // 2  # bytes that a slow sender's file grows by at least
 MAX_PIECES = 256  # that wait to be joined
@@ -91,6 +92,8 @@ class BodyReader:
         self._pending_length = 0
         self.is_reserved = False
 
+        self._is_short = length is not None and length <= MAX_MEDIUM
+        self._needs_turn = not self._is_short
         self._received = 0
         self._is_slow = False
         self._measured_at = 0.0
@@ -138,6 +141,8 @@ class BodyReader:
         self._share.on_silence = self._check_speed
         try:
             while await self._has_more() and self.gathered < size:
+                if self._needs_turn and self._received >= PROVEN:
+                    await self._take_turn()
                 await self._add(size)
         finally:
             self._share.on_silence = None
@@ -170,6 +175,12 @@ class BodyReader:
             self._received += len(self._unread)
         return bool(self._unread)
 
+    async def _take_turn(self) -> None:
+        self._needs_turn = False
+        if not self._is_slow and not self.is_reserved:
+            await self._share.wait_for_turn(body_memory(self._wanted))
+            self._start_measuring()  # the wait was not the sender's fault
+
     async def _add(self, size: int) -> None:
         """Move unread bytes into the chunk, up to the end of a segment."""
         count = min(len(self._unread), size - self.gathered, READ - self.gathered % READ)
@@ -198,7 +209,7 @@ class BodyReader:
 
         # Like TCP's, the window grows with what the sender has delivered.
         window = 0 if self._is_slow or self._received <= FREE_BODY else min(MAX_WINDOW, self._received)
-        is_short = self._length is not None and self._length <= MAX_MEDIUM
+        is_short = self._is_short
         needs_memory = self._file is None and self.gathered > FREE_BODY
         if needs_memory:
             if self._is_slow or not share.hold_body(self.gathered + 2 * window, is_short):
@@ -262,7 +273,7 @@ class BodyReader:
             self._is_slow = self._received - self._received_then < MIN_RATE * elapsed
             self._start_measuring()
             if self._is_slow and not self.is_reserved:
-                self._share.plan(0)
+                self._share.give_way()
 
 
 @implementer(IReceivingSource)

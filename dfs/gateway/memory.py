@@ -9,6 +9,8 @@ remainder for requests that have shown a key.  So guests can make only other gue
 - A body takes memory as its bytes arrive, and goes to a disk if there is none (:mod:`dfs.gateway.bodies`).  Long bodies
   hold at most 6/8 of the pool, and all bodies 7/8.  So short ones find room beside long ones, and downloads beside all.
 - A long body gets large chunks while the fast uploads together would still fit with theirs.
+- Long bodies of fast senders take turns, since a short wait is cheaper than the disk.  A turn holds no memory, and
+  after TURN_TIMEOUT a body goes on without one.
 - A body that does wait for memory is refused when the queue has stood still for QUEUE_TIMEOUT, or after MAX_WAIT.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
   Downloads hold at most half of the pool, so readers that stall keep nobody from writing.
@@ -47,11 +49,16 @@ MOST_AHEAD = 4  # chunks that one download fetches at once
 ENTRY = 400  # bytes that a cached file takes beside its content
 QUEUE_TIMEOUT = 30.0
 MAX_WAIT = 600.0  # seconds
+TURN_TIMEOUT = 2.0  # seconds
 LEAST_UPLOADS = 64 << 20
 POLL = 0.005  # seconds between two looks whether another process has given memory back
-USERS = (Column.USERS_HELD, Column.USERS_WAITING, Column.USERS_WAITERS, Column.USERS_DOWNLOADING, Column.USERS_PLANNED)
+USERS = (
+    Column.USERS_HELD, Column.USERS_WAITING, Column.USERS_WAITERS, Column.USERS_DOWNLOADING, Column.USERS_PLANNED,
+    Column.USERS_TURNS, Column.USERS_TURNS_WAITING,
+)  # fmt: skip
 GUESTS = (
     Column.GUESTS_HELD, Column.GUESTS_WAITING, Column.GUESTS_WAITERS, Column.GUESTS_DOWNLOADING, Column.GUESTS_PLANNED,
+    Column.GUESTS_TURNS, Column.GUESTS_TURNS_WAITING,
 )  # fmt: skip
 
 
@@ -191,13 +198,15 @@ class Pool:
     :ivar held: the bytes that requests hold.
     :ivar downloading: those of them that downloads hold.
     :ivar planned: what the fast uploads would hold if all their chunks were full.  It only guides the choice of sizes.
+    :ivar turns: the part of ``planned`` whose uploads have their turn.
     :ivar body_limit: the most that bodies hold together.
     """
 
     def __init__(self, reactor: Any, size: int, tallies: Sequence[Tally]) -> None:
         self._reactor, self.size = reactor, size
         self.body_limit = size * 7 // 8
-        self.held, since, self._waiters, self.downloading, self.planned = tallies
+        self.held, since, self._waiters, self.downloading, self.planned, turns, turns_since = tallies
+        self.turns = _semaphore(reactor, size * 3 // 4, turns, turns_since)
         self._line = Line(reactor, since, self._serve)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
         self._served = 0  # of those that had to wait
@@ -272,6 +281,7 @@ class Share:
         self.held = 0
         self._downloading = 0  # of what it holds
         self._planned = 0
+        self._turn = 0
         self._files: set[SpoolFile] = set()
         self.window = 0
         self.on_silence: Callable[[], Awaitable[None]] | None = None
@@ -303,7 +313,9 @@ class Share:
         choices = []  # each size with the most that may be planned with it
         if large > CHUNK_SIZE and (length is None or length > PART_CHUNK):
             choices.append((large, pool.size * 5 // 8))
-        if is_part or large:
+        if is_part:  # they come ten at a time, and soon get their turns
+            choices.append((PART_CHUNK, 3 * pool.size))
+        elif large:
             choices.append((PART_CHUNK, pool.size * 3 // 4))
         elif (length or 0) >= 2 * PART_CHUNK:
             choices.append((PART_CHUNK, pool.size // 2))
@@ -318,6 +330,27 @@ class Share:
         """Say how much the request expects to hold, in place of what it said before."""
         self._pool.planned.add(count - self._planned)
         self._planned = count
+
+    async def wait_for_turn(self, count: int) -> None:
+        """Wait until ``count`` bytes fit beside the other uploads that have their turn, but at most TURN_TIMEOUT."""
+        turns = self._pool.turns
+        taking = turns.acquire(count)
+        try:
+            if not taking.called:
+                await at_most(self._memory.reactor, TURN_TIMEOUT, after(taking))
+        finally:
+            if taking.called:
+                self._turn = count
+            else:
+                taking.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
+
+    def give_way(self) -> None:
+        """Give up the plan and the turn, because the sender is slow or the request has ended."""
+        self.plan(0)
+        if self._turn:
+            # Later, so that one request never runs within another.
+            self._memory.reactor.callLater(0, self._pool.turns.release, self._turn)
+            self._turn = 0
 
     def hold_body(self, count: int, is_short: bool) -> bool:
         """Hold ``count`` bytes in place of the former share, if they can be had at once.  Returns whether they can."""
@@ -385,8 +418,8 @@ class Share:
         held, self.held = self.held, 0
         if self._downloading:
             self._pool.downloading.add(-self._downloading)
-        if self._planned:
-            self.plan(0)
+        if self._planned or self._turn:
+            self.give_way()
         while self._files:
             self._files.pop().close()
         self._downloading = self.window = 0

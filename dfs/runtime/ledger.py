@@ -31,11 +31,15 @@ class Column(IntEnum):
     USERS_WAITERS = auto()
     USERS_DOWNLOADING = auto()
     USERS_PLANNED = auto()
+    USERS_TURNS = auto()
+    USERS_TURNS_WAITING = auto()
     GUESTS_HELD = auto()
     GUESTS_WAITING = auto()
     GUESTS_WAITERS = auto()
     GUESTS_DOWNLOADING = auto()
     GUESTS_PLANNED = auto()
+    GUESTS_TURNS = auto()
+    GUESTS_TURNS_WAITING = auto()
 
 
 class Tally:

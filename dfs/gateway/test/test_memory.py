@@ -10,7 +10,7 @@ from random import Random
 from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.gateway.http import LOOK, STALLED
-from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, Share
+from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
 from dfs.gateway.spool import RETRY_AFTER
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
 from dfs.gateway.upload_waits import LASTING
@@ -90,7 +90,7 @@ class SpoolTests(MemoryCase):
         sockets = [self.upload(number) for number in range(20)]
         for socket in sockets:
             socket.protocol.dataReceived(LARGE[:1_500_000])
-        self.advance(3 * LOOK)
+        self.advance(TURN_TIMEOUT + 3 * LOOK)
         self.assertEqual((self.memory.held.total, self.spooled()), (0, len(sockets)))
         self.assertLess(tracemalloc.get_traced_memory()[0], ALLOWANCE * len(sockets))
         tracemalloc.stop()
@@ -106,6 +106,17 @@ class SpoolTests(MemoryCase):
             socket.protocol.cut()
         self.advance(1)
         self.assertEqual((self.memory.held.total, self.memory.planned.total, self.spooled()), (0, 0, 0))
+
+    def test_turns(self):
+        """A fast upload that would not fit beside the others waits until one ends, but never for long."""
+        turns, clock = self.memory.turns, self.cluster.world.clock
+        for ends_after, expected in (0.5, 0.5), (60, TURN_TIMEOUT):
+            self.successResultOf(turns.acquire(turns.size))
+            self.gateway.services.runtime.reactor.callLater(ends_after, turns.release, turns.size)
+            began = clock.seconds()
+            self.s3.put_object(**BOX, Key="large", Body=LARGE)
+            self.assertTrue(expected <= clock.seconds() - began < expected + 0.5, clock.seconds() - began)
+            self.advance(0.1)
 
     def test_stored_chunk_leaves_the_disk(self):
         """An upload has only its present chunk there."""
