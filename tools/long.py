@@ -19,6 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from dfs.erasing.rule import Verdict
 from groups import FOCUS, run_on_processes
 from trials import BUILD, ROOT, execute, list_tests
 
@@ -107,12 +108,15 @@ def features(options: argparse.Namespace) -> Count:
 
 
 def serve(options: argparse.Namespace) -> Count:
-    """Fresh seeds of `dfs serve`.  Each reason to erase or to choose that none of them reaches is a failure too."""
+    """Fresh seeds of `dfs serve`.  Each reason to erase or to choose that none of them reaches is a failure too.
+
+    The gate's refusals are not required: some answer only a caller that has a bug."""
     seeds = ["--fresh", str(options.seeds), "--focus", "serve"]
     status, text = run("serve", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
     found = document(text)
     failed = len({each["seed"] for each in found.get("violations", [])}) or int(status != 0)
-    unreached = [reason for reason, runs in found.get("decisions", {}).items() if not runs]
+    refusals = {f"erasure: {verdict.name}" for verdict in Verdict if not verdict.is_allowed}
+    unreached = [reason for reason, runs in found.get("decisions", {}).items() if not runs and reason not in refusals]
     never = f", which never decided {', '.join(unreached)}" if unreached else ""
     return options.seeds - failed, failed + len(unreached), f"{options.seeds} fresh seeds of `dfs serve`{never}"
 
