@@ -81,6 +81,9 @@ CURES = {
         "This is shown for a minute after the last long wait.",
     ),
     ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
+    ProblemKind.CLONE: Advice(
+        "Stop one of the two, and keep its disk.", "This notice ends when the chunk server that stays is started again."
+    ),
     ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
     ProblemKind.EXPOSED_FOLDER: Advice(
         "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
