@@ -319,7 +319,7 @@ class _Finder:
         disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
         is_forked = any(kind is Kind.FORKED for kind, _ in self._alarms)
         for (kind, subject), sentence in self._alarms.items():
-            if is_forked and kind is Kind.UNKNOWN_REPLICAS:  # they are of the other side
+            if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other side explains them
                 continue
             names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
             disk = None if names_no_disk else disks.get(subject)

@@ -421,6 +421,12 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(len(identities(facts(alarms=alarms(("mirror", "2025"), ("mirror", "2026"))))), 2)
         self.assertEqual(identities(facts(alarms=alarms(("novel", "a")))), [("other", "novel a")])
 
+    def test_fork_explains_tables_that_differ(self):
+        """The owner gets one advice, not two that contradict each other."""
+        differ, fork = (ProblemKind.METADATA_DIFFERS, ""), (ProblemKind.FORKED, "a:/mnt/1/aside")
+        self.assertEqual(identities(facts(alarms=alarms(differ))), [(ProblemKind.METADATA_DIFFERS.value, "")])
+        self.assertEqual(identities(facts(alarms=alarms(differ, fork))), [("forked", "")])
+
     def test_commands_of_a_fork(self):
         """The served state is the leader's, since another voter may be the other side.  The look has its own port."""
         given = served(hosts="abc", leader="nasb-2.m1", alarms=alarms((ProblemKind.FORKED, "a:/mnt/1/aside")))
