@@ -75,6 +75,8 @@ async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -
         print(nothing if folder and not (emptied.files or emptied.forbidden) else removed)
         if options.uploads:
             print(f"gave up {count(emptied.uploads, 'unfinished upload')}, {format_size(emptied.upload_bytes)}")
+    if (await client.monitor.lineage()).open_forks:
+        print_error(0, "no space is freed while the cluster's history is forked", "see `dfs status`", options.json)
     if emptied.forbidden:
         left = count(emptied.forbidden, "file")
         raise PermissionDenied(f"the trash still has {left} that you may not delete", "ask an admin to empty it")

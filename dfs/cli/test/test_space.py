@@ -14,7 +14,8 @@ from dfs.client.upload.sources import FileBody
 from dfs.client.versions import Versions
 from dfs.disk.marks import MIB, marks_of
 from dfs.metaserver.requests import space_use
-from dfs.protocol.messages import CheckRoom, Done, Remedy
+from dfs.protocol.lineage import Lineage, Run
+from dfs.protocol.messages import CheckRoom, Done, Fork, Remedy
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.space import SpaceUse
 from dfs.protocol.values import CHUNK_SIZE
@@ -54,6 +55,13 @@ class SpaceTests(test_history.HistoryCase):
         self.assertEqual(self.dfs("trash empty /q --yes"), "removed 1 file from the trash, 1 B\n")
         self.follow(Remedy.EMPTY_TRASH, 1001)
         self.dfs("trash restore p/a", 3)
+
+    def test_trash_in_a_fork(self):
+        """The files end, but their bytes stay, and the command says so."""
+        self.dfs("rm q/d")
+        self.run_now(self.fs.monitor.report_witness(Fork(Lineage((Run(5, 1),), 9, 9), "elsewhere")))
+        self.assertIn("removed 1 file", self.dfs("trash empty --yes"))
+        self.assertIn("no space is freed", self.err)
 
     def test_window(self):
         """Emptying the trash frees nothing that a window goes on holding, so it is not advised."""
