@@ -327,10 +327,20 @@ def _forget_disks(seen: Observation) -> Iterator[Action]:
             yield ForgetDisk(name)
 
     for node in seen.listed:
-        is_replaced = node.name in seen.absent and seen.absent[node.name].known.is_replaced
-        was_emptied = seen.is_own_disk(node.name) and nodes[node.name] is not node
-        if (is_replaced or was_emptied) and node.state is NodeState.DEAD and not node.removing:
+        if node.state is NodeState.DEAD and not node.removing and _is_replaced(node, seen):
             yield RemoveNode(node.name, node.node)
+
+
+def _is_replaced(node: NodeInfo, seen: Observation) -> bool:
+    """Whether another disk of this machine has taken the place of this dead one."""
+    if node.name in seen.absent:
+        return seen.absent[node.name].known.is_replaced
+    if seen.is_own_disk(node.name):  # it was emptied, and has registered as a new node
+        return seen.nodes[node.name] is not node
+
+    # The machine has forgotten it in another branch, and has given its port away.
+    living = (each for each in seen.listed if each.state is NodeState.ALIVE and seen.is_own_disk(each.name))
+    return any(each.address == node.address for each in living)
 
 
 def _release_metadata_disks(seen: Observation) -> Iterator[Action]:

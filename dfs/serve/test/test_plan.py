@@ -103,6 +103,13 @@ class PlanTests(SynchronousTestCase):
         moved = absent(4, alive_for=DEAD_AFTER + 1)
         self.check(planned(nodes=alive, absent=moved), plan.ForgetDisk("a-4"), is_settled=True)
 
+    def test_disk_of_an_older_state(self):
+        """The machine has replaced and forgotten it, and a recovery has brought its record back."""
+        living, dead = list(map(node, (1, 2, 3))), node(4, NodeState.DEAD)
+        self.check(planned(nodes=[*living, dead]), is_settled=True)
+        replaced = evolve(dead, address=living[0].address)
+        self.check(planned(nodes=[*living, replaced]), plan.RemoveNode("a-4", 4), is_settled=True)
+
     def test_removed_disk(self):
         """It gives up its member first, and is retired then."""
         refused = disk(3, has_ended=True, is_refused=True)
