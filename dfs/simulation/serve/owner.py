@@ -391,6 +391,9 @@ class Owner:
             ledger.is_whole = was_whole and "the recovery failed" not in machine.refusals[-1]
             machine.start()
         elif base:
+            if machine.state is not None:
+                epochs = [each.state.config.epoch for each in self.all_machines if each.state is not None]
+                self.served.note_choice(machine.state.config.epoch, epochs)
             await self._give_up(machine, offered, f"--from {base} on {machine.name}")
 
     async def _give_up(self, machine: ServedMachine, offered: set[Change], command: str) -> None:

@@ -11,6 +11,8 @@ itself does not follow that branch.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -23,6 +25,7 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
+        self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
         """A client of the machine was shown this state.
@@ -32,7 +35,7 @@ class ServedCheck:
         held = self._ledger.holdings(machine.usable_drives()).applied
         for change, epoch in self._served.get(machine, {}).items():
             is_outvoted = change in self._ledger.thinned and epoch == state.epoch
-            is_given_up = change in self._ledger.given_up  # a machine needs some seconds to learn of that choice
+            is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
             if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
                 violation = f"{machine.name} serves a state without {change}, which it has served and still holds"
                 machine.host.world.note(f"VIOLATION {violation}")
@@ -48,6 +51,10 @@ class ServedCheck:
     def forget(self, machine: ServedMachine) -> None:
         """An event has taken the machine's memory of what it has served."""
         self._served.pop(machine, None)
+
+    def note_choice(self, chosen: int, others: Iterable[int]) -> None:
+        """The machines of the other epochs go on serving them until they learn of the choice."""
+        self._choices = {(other, chosen) for other in others if other != chosen}
 
     def forget_all(self) -> None:
         """The owner has chosen a branch, or has had files added that may have been deleted."""
