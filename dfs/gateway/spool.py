@@ -3,6 +3,9 @@
 A file holds at most one chunk.  It has no name, so a crash leaves nothing behind.  It is encrypted with a key that only
 this process has, so the plain bytes reach no disk, whether the cluster's disks are encrypted or not.  Each block has a
 CRC, because the client's checksums were compared before the bytes went to the disk.
+
+The disks are shared with chunk servers and metadata members.  So the files stay above the mark for uploads
+(:mod:`dfs.disk.marks`).  Each write asks the file system, because other processes write there too.
 """
 
 from __future__ import annotations
@@ -23,11 +26,13 @@ from twisted.logger import Logger
 
 from dfs.client.errors import LocalFileError
 from dfs.client.upload.sources import READ
+from dfs.disk.marks import marks_of
 from dfs.protocol.errors import Busy
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.ledger import Column, Ledger
 
-MIN_FREE = 256 << 20  # bytes that a disk must have free for a new file
+MIN_ROOM = 256 << 20  # bytes that a disk must have free above its mark for uploads, to take a new file
+LEFT_FREE = 128 << 20  # bytes above that mark that no file grows into, so that other uploads can be stored
 RETRY_AFTER = 10.0  # seconds for which a folder is left alone after a failure
 KEY_LENGTH = 16
 AES_BLOCK = 16
@@ -44,11 +49,17 @@ class _Folder:
     retry_at: float = 0.0
 
 
+def _require_room(place: str | int, count: int) -> None:
+    """Raise OSError unless the disk of this path or descriptor takes ``count`` more bytes of uploads.  Blocks."""
+    space = os.statvfs(place)
+    mark = marks_of(space.f_blocks * space.f_frsize).uploads
+    if space.f_bavail * space.f_frsize < mark + count:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+
 def _create(folder: str) -> BinaryIO:
     """Open a file without a name.  Blocks; raises OSError."""
-    space = os.statvfs(folder)
-    if space.f_bavail * space.f_frsize < MIN_FREE:
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+    _require_room(folder, MIN_ROOM)
     return tempfile.TemporaryFile(dir=folder, buffering=0)
 
 
@@ -146,12 +157,21 @@ class SpoolFile:
         """Write the pieces, none of which may cross a multiple of READ.  Raises Busy."""
         assert self._folder.lane is not None
         try:
-            await self._folder.lane.run(self._write, pieces)
+            await self._folder.lane.run(self._write_or_close, pieces)
         except OSError as error:
             self._spool.set_error(self._folder, error.errno or errno.EIO)
             raise Busy(f"the gateway could not keep the body on its disk: {error.strerror}; try again") from None
 
+    def _write_or_close(self, pieces: Sequence[bytes]) -> None:
+        """A file that fails gives its space back at once, or the writes that wait behind this one would fail too."""
+        try:
+            self._write(pieces)
+        except OSError:
+            _close(self._file)
+            raise
+
     def _write(self, pieces: Sequence[bytes]) -> None:
+        _require_room(self._file.fileno(), LEFT_FREE + sum(map(len, pieces)))
         for piece in pieces:
             within = self._length % READ
             assert 0 < len(piece) <= READ - within

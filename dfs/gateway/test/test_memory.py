@@ -1,20 +1,24 @@
 """All connections of a gateway stay within one bound of memory, and none keeps the others from working."""
 
+import errno
 import gc
 import os
 import tracemalloc
 from base64 import b64encode
 from hashlib import md5
 from random import Random
+from types import SimpleNamespace
 
 from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
+from dfs.disk.marks import marks_of
 from dfs.gateway.http import LOOK, STALLED
 from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
-from dfs.gateway.spool import RETRY_AFTER
+from dfs.gateway.spool import LEFT_FREE, MIN_ROOM, RETRY_AFTER
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
 from dfs.gateway.upload_waits import LASTING
 from dfs.protocol.connection.buffers import KEPT, LONGEST
+from dfs.protocol.errors import Busy
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.ledger import Column
 
@@ -163,6 +167,66 @@ class SpoolTests(MemoryCase):
         socket.protocol.dataReceived(MEDIUM[-1:])
         self.assertEqual(self.answer(socket).status, 503)
         self.assertEqual(outcome(self.s3.head_object, Key="medium"), "404")
+
+    def set_room(self, room):
+        """Let the spool's disk have 1 TiB, of which so many bytes are free above the mark for uploads."""
+        total = 1 << 40
+        space = SimpleNamespace(f_frsize=1, f_blocks=total, f_bavail=marks_of(total).uploads + room)
+        self.patch(os, "statvfs", lambda folder: space)
+
+    def assert_fails_cleanly(self, socket):
+        """Send the rest of LARGE after its first 100,000 bytes.  It is refused and leaves nothing; a retry works."""
+        socket.protocol.dataReceived(LARGE[100_000:])
+        self.assertEqual(self.answer(socket).status, 503)
+        self.assertEqual((self.memory.held.total, self.spooled()), (0, 0))
+        self.assertEqual(outcome(self.s3.head_object, Key="slow"), "404")
+        self.s3.put_object(**BOX, Key="slow", Body=LARGE)
+        self.assertTrue(self.get("slow") == LARGE)
+
+    def paused_large(self):
+        """An upload that has sent the first 100,000 bytes of LARGE."""
+        signed = self.signed("PUT", "/box/slow")
+        socket = self.begin("PUT", "/box/slow", LARGE[:100_000], signed | {"Content-Length": str(len(LARGE))})
+        self.advance(3 * LOOK)
+        return socket
+
+    def test_nearly_full_disk(self):
+        """It takes no new file, and the upload stays in memory."""
+        self.set_room(MIN_ROOM - 1)
+        socket = self.paused_large()
+        self.assertEqual(self.spooled(), 0)
+        socket.protocol.dataReceived(LARGE[100_000:])
+        self.assertEqual(self.answer(socket).status, 200)
+        self.assertTrue(self.get("slow") == LARGE)
+
+    def test_disk_fills(self):
+        """A file stops growing before it takes the space of other uploads, of healing or of the metadata."""
+        self.set_room(MIN_ROOM)
+        socket = self.paused_large()
+        self.assertEqual(self.spooled(), 1)
+        self.set_room(LEFT_FREE)
+        self.assert_fails_cleanly(socket)
+
+    def test_failed_file_is_freed_at_once(self):
+        """Otherwise the writes that wait behind it would all fail for want of its space."""
+        file = self.cluster.run(self.gateway.services.memory.spool.open())
+        self.addCleanup(file.close)
+        self.set_room(LEFT_FREE)
+        self.assertRaises(Busy, self.cluster.run, file.append([b"x"]))
+        self.assertTrue(file._file.closed)
+
+    def test_write_error(self):
+        """An upload whose file cannot be written is refused, and the file is closed."""
+
+        def fail(content):
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+        socket = self.paused_large()
+        (file,) = socket.protocol.share._files
+        real = file._file
+        file._file = SimpleNamespace(write=fail, fileno=real.fileno, close=real.close)
+        self.assert_fails_cleanly(socket)
+        self.assertTrue(real.closed)
 
     def test_stalled_upload_gives_its_connection_up(self):
         """At the limit of connections it is closed for a new one."""
