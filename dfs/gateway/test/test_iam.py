@@ -223,6 +223,15 @@ class ImportTests(IamCase):
         self.assertEqual(self.bring(origin="another"), UsersReport())
         self.assertEqual((len(self.bring().changed), self.writes(renewed), self.bring()), (3, False, UsersReport()))
 
+    def test_policy_by_address(self):
+        """The line of a policy or a key that asks for the address names the flag that it needs behind a proxy."""
+        local = {"IpAddress": {"aws:SourceIp": "192.168.0.0/16"}}
+        document = json.loads(policy(statement("GetObject", "box/*", Condition=local)))
+        self.export["policies"]["local"] = document
+        self.export["svcaccts"]["local"] = KEY | {"sessionPolicy": document}
+        told = [line.partition(".")[0] for line in self.bring().changed if "--trusted-proxy" in line]
+        self.assertEqual(told, ["add the policy local", "add the key local of ann"])
+
     def test_own_user(self):
         """A user of dfs gets no key and no right from an import, not even through a policy that was imported."""
         own = self.user("ann", "box/own/:all")

@@ -15,6 +15,7 @@ versions  one pass over the names of a bucket
 move      the passes that also erase at the source
 eraser    the requests for that
 settings  reads the settings of a bucket at the source
+proxies   the policies that need --trusted-proxy
 users     users, keys and policies
 iam_export
           reads MinIO's export of those

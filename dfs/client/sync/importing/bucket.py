@@ -19,6 +19,7 @@ from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.move import BucketMove
 from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
 from dfs.client.sync.importing.plan import Planner
+from dfs.client.sync.importing.proxies import NAME_THE_PROXY, asks_for_address
 from dfs.client.sync.importing.record import ImportRecord
 from dfs.client.sync.importing.room import Reclaimable
 from dfs.client.sync.importing.settings import Setting
@@ -311,6 +312,9 @@ class BucketImport:
             self._observer.tell(
                 f"{self.name}, {setting.name}: {'none' if wanted is None else setting.describe(wanted)}"
             )
+            if setting.row is table.POLICY and asks_for_address(table.policy_of(wanted).statements):
+                message = f"check the policy of {self.name}. {NAME_THE_PROXY}"
+                self._observer.warn(message, "let the proxy send X-Forwarded-For, or all clients have its address")
         if not options.dry_run:
             record = evolve(self._record, settings={**self._record.settings, setting.name: _digest(wanted)})
             await self._store_record(record)

@@ -20,6 +20,7 @@ from attrs import evolve, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.sync.importing.iam_export import MAX_ARCHIVE, IamExport, ServiceAccount, SourceUser, read_export
+from dfs.client.sync.importing.proxies import NAME_THE_PROXY, asks_for_address
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Account, ChosenKey, Group, KeyInfo, KeySettings, KeyTerms, NamedPolicy, UserTerms
 from dfs.protocol.messages.permits import BUILT_IN, MAX_ATTACHED, is_policy_name
@@ -61,6 +62,11 @@ async def import_users(
     notes = await fs.users.import_notes(f"rights {origin}/")
     run = _Run(fs, await fs.users.list(), await fs.users.groups(), await fs.users.policies(), notes, origin, dry_run)
     return await run.bring(export, root, int(runtime.wall_time() * 1000))
+
+
+def _proxy_advice(policy: NamedPolicy | None) -> str:
+    """What follows the line that brings this policy."""
+    return f". {NAME_THE_PROXY}" if policy is not None and asks_for_address(policy.statements) else ""
 
 
 class _Run:
@@ -133,14 +139,14 @@ class _Run:
         disable = partial(self._disable, owner, key) if key and not key.terms.disabled else None
         await self._keep(f"key {name}", state, disable)
 
-    async def _do(self, sentence: str, change: Callable[[], Awaitable[object]]) -> bool:
+    async def _do(self, sentence: str, change: Callable[[], Awaitable[object]], advice: str = "") -> bool:
         try:
             if not self._dry_run:
                 await change()
         except (BadRequest, FileExists, FileNotFound, PreconditionFailed) as error:
             self._failed.append(f"cannot {sentence or 'change a user'}: {error.message}")
             return False
-        self._changed += [sentence] * bool(sentence)
+        self._changed += [sentence + advice] * bool(sentence)
         return True
 
     async def _policy(self, policy: NamedPolicy) -> None:
@@ -151,7 +157,7 @@ class _Run:
         else:
             renamed = "" if name == policy.name else f", since the name {policy.name!r} cannot be used here"
             sentence = f"{'change' if present else 'add'} the policy {name}{renamed}"
-            if not await self._do(sentence, partial(self._users.set_policy, name, wanted)):
+            if not await self._do(sentence, partial(self._users.set_policy, name, wanted), _proxy_advice(policy)):
                 return
         self._brought[policy.name] = wanted
 
@@ -186,9 +192,7 @@ class _Run:
                 self._failed.append(f"{user.name} gets no rights, because the policy {name!r} is missing")
                 return None
             elif policy.name not in present and (own := self._as_set_here(name, present)):
-                self._left_out.append(
-                    f"the policy {policy.name} for {user.name}, who keeps {own} as it was set in dfs"
-                )
+                self._left_out.append(f"the policy {policy.name} for {user.name}, who keeps {own} as it was set in dfs")
                 found.append(self._policies[own])
             else:
                 found.append(policy)
@@ -333,13 +337,14 @@ class _Run:
             return False
         what, users = f"the key {access_key} of {owner}", self._users
         marked = evolve(settings, terms=evolve(settings.terms, origin=self._origin))
+        advice = _proxy_advice(settings.own_policy)
         if access_key not in self._keys:
-            await self._do(f"add {what}", partial(users.new_key, owner, None, (access_key, secret), marked))
+            await self._do(f"add {what}", partial(users.new_key, owner, None, (access_key, secret), marked), advice)
             return False
         key = self._keys[access_key][1]
         if _meaning(await users.key_settings(key)) == _meaning(settings) and await users.has_secret(access_key, secret):
             return True
-        await self._do(f"change {what}", partial(users.change_key, owner, key, marked, secret))
+        await self._do(f"change {what}", partial(users.change_key, owner, key, marked, secret), advice)
         return False
 
     async def _end_missing(self, users: set[str], service_accounts: set[str]) -> None:

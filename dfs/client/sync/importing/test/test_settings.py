@@ -37,6 +37,18 @@ class PolicyTests(MoveCase):
             self.assertEqual((self.public_keys(), self.told.errors), ([], []))
             del self.minio.documents[resource]
 
+    def test_policy_by_address(self):
+        """The import that brings it names the flag that it needs behind a proxy."""
+        self.bring(move=False)
+        self.assertEqual(self.told.warnings, [])
+        local = {"IpAddress": {"aws:sourceip": "192.168.0.0/16"}}
+        self.minio.documents["policy"] = policy(statement("GetObject", "old/*", Principal="*", Condition=local))
+        self.bring(move=False)
+        (warning,) = self.told.warnings
+        self.assertIn("--trusted-proxy", warning)
+        self.bring(move=False)
+        self.assertEqual(self.told.warnings, [])
+
     def test_narrowed_behind_a_block(self):
         """Where the imported block refuses a narrower policy, the wider one does not stay."""
         self.minio.documents["publicAccessBlock"] = BLOCK.format("BlockPublicPolicy")
