@@ -130,6 +130,19 @@ class SpoolTests(MemoryCase):
             self.advance(3 * LOOK)
             self.assertEqual(self.spooled(), 1)
 
+    def test_pause_after_several_segments(self):
+        """What was gathered in memory moves to the file in its order, and the rest follows it."""
+        sent = (3 << 20) + 77
+        signed = self.signed("PUT", "/box/late")
+        socket = self.begin("PUT", "/box/late", LARGE[:sent], signed | {"Content-Length": str(len(LARGE))})
+        self.advance(0.2)
+        self.assertEqual(self.spooled(), 0)
+        self.advance(3 * LOOK)
+        self.assertEqual(self.spooled(), 1)
+        socket.protocol.dataReceived(LARGE[sent:])
+        self.assertEqual(self.answer(socket).status, 200)
+        self.assertTrue(self.get("late") == LARGE)
+
     def test_short_memory(self):
         """A fast upload that finds no memory goes through the spool at once, and downloads keep their share."""
         self.memory.held.add(self.memory.body_limit)
