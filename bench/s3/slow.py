@@ -27,7 +27,7 @@ from bench.rounds import alternate, parse, table
 from bench.s3.load import rate
 from bench.sides.serve import Dfs
 from bench.sides.side import BUCKET
-from dfs.test.harness import Process, require
+from dfs.test.harness import Process, pause, require, wait
 
 KIB = 1 << 10
 MIB = 1 << 20
@@ -81,9 +81,7 @@ def memory_group() -> Iterator[MemoryGroup]:
     try:
         yield group
     finally:
-        deadline = time.monotonic() + 10
-        while (group.path / "cgroup.procs").read_text() and time.monotonic() < deadline:
-            time.sleep(0.1)
+        wait(lambda: not (group.path / "cgroup.procs").read_text(), "the end of the servers", 10)
         group.path.rmdir()
 
 
@@ -105,19 +103,19 @@ def answer_of(connection: HTTPConnection, name: str) -> bytes:
 
 def send_slowly(side: Dfs, name: str, body: memoryview, delay: float) -> None:
     """Send STEP bytes a second.  One whose name says so stalls after its first MiB instead."""
-    time.sleep(delay)
+    pause(delay)
     connection = HTTPConnection(side.hosts[0], side.port, timeout=120)
     connection.putrequest("PUT", side.links("PUT", [f"{BUCKET}/{name}"])[0])
     connection.putheader("Content-Length", str(len(body)))
     connection.endheaders()
     if name.startswith("stalled"):
         connection.send(body[:MIB])
-        time.sleep(STALL)
+        pause(STALL)
         connection.send(body[MIB:])
     else:
         began = time.monotonic()
         for second, offset in enumerate(range(0, len(body), STEP)):
-            time.sleep(max(0.0, began + second - time.monotonic()))
+            pause(max(0.0, began + second - time.monotonic()))
             connection.send(body[offset : offset + STEP])
     answer_of(connection, name)
     connection.close()
@@ -132,7 +130,7 @@ def probe(side: Dfs, seconds: float) -> dict[str, list[float]]:
             began = time.monotonic()
             request(side, method, "probe", body)
             times[method].append(1000 * (time.monotonic() - began))
-        time.sleep(0.3)
+        pause(0.3)
     return times
 
 
