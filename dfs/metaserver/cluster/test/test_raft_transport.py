@@ -8,6 +8,7 @@ from attrs import evolve, frozen
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from dfs.metaserver.cluster.descent import MARK
 from dfs.metaserver.cluster.raft_transport import MAX_GUESTS, is_piece
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol.errors import Forbidden
@@ -33,8 +34,9 @@ class Heard:
     peer: PeerInfo
     sent: list[bytes]
 
-    def send(self, payload: bytes) -> None:
+    def send(self, payload: bytes) -> bool:
         self.sent.append(payload)
+        return True
 
 
 class TransportTests(SynchronousTestCase):
@@ -87,7 +89,8 @@ class TransportTests(SynchronousTestCase):
         transport.send("meta-9", b"you were removed")
         transport.disconnected(guest)
         transport.send("meta-9", b"too late")
-        self.assertEqual(guest.sent, [b"you were removed"])
+        announcement, *rest = guest.sent
+        self.assertEqual((announcement[:1], rest), (MARK, [b"you were removed"]))
         for number in range(100):
             transport.message_received(peer(name=f"guest-{number}"), b"")
         self.assertLessEqual(len(transport._guests), MAX_GUESTS)

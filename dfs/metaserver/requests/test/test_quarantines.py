@@ -58,7 +58,7 @@ class VerdictTests(SynchronousTestCase):
         self.seen()
         term = self.cluster.leader().term
         assert term is not None
-        term.inventories._seen.discard(self.holders[0].node)
+        del term.inventories._seen[self.holders[0].node]
         self.assertEqual(self.ask(self.other, self.aside), (KEEP,))
 
     def test_dead_nodes_are_no_survivors(self) -> None:

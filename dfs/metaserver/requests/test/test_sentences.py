@@ -27,7 +27,7 @@ class SentenceTests(SynchronousTestCase):
         """It is told that space is being freed only while something is erased."""
         self.patch(full_disks, "Margins", lambda *_: Fake(for_writer=lambda need: False))
         self.patch(full_disks, "_is_returning", lambda leader: succeed(True))
-        leader = Fake(disk_space=Fake(is_read_only=False), services=Fake(roster=None), views=list)
+        leader = Fake(disk_space=Fake(is_read_only=False), services=Fake(roster=None), views=list, is_forked=False)
         leader.head = Fake(look=lambda: succeed(None))
         for is_erasing in (True, False):
             leader.garbage = Fake(busy=is_erasing.__bool__)
