@@ -14,9 +14,9 @@ import errno
 import os
 import tempfile
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import BinaryIO
+from typing import BinaryIO, TypeVar
 
 from attrs import define
 from crc32c import crc32c
@@ -28,15 +28,20 @@ from dfs.client.errors import LocalFileError
 from dfs.client.upload.sources import READ
 from dfs.disk.marks import marks_of
 from dfs.protocol.errors import Busy
+from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.ledger import Column, Ledger
+from dfs.runtime.timeout import deadline
 
 MIN_ROOM = 256 << 20  # bytes that a disk must have free above its mark for uploads, to take a new file
 LEFT_FREE = 128 << 20  # bytes above that mark that no file grows into, so that other uploads can be stored
 RETRY_AFTER = 10.0  # seconds for which a folder is left alone after a failure
+HANGS_AFTER = 60.0  # seconds that one call may take, with its wait for the folder's thread
 KEY_LENGTH = 16
 AES_BLOCK = 16
 _log = Logger()
+
+T = TypeVar("T")
 
 
 @define
@@ -47,6 +52,11 @@ class _Folder:
     lane: ILane | None = None
     error: int = 0  # the errno of its last failure; 0 while it works
     retry_at: float = 0.0
+
+    @property
+    def depth(self) -> int:
+        """How many calls its thread has yet to finish."""
+        return self.lane.depth if self.lane else 0
 
 
 def _require_room(place: str | int, count: int) -> None:
@@ -83,7 +93,7 @@ class Spool:
         """Whether any folder is believed to work.  This call also starts a probe of those that failed a while ago."""
         now = self._runtime.reactor.seconds()
         for folder in self._folders:
-            if folder.error and now >= folder.retry_at:
+            if folder.error and now >= folder.retry_at and not folder.depth:
                 folder.retry_at = now + RETRY_AFTER
                 _ = Deferred.fromCoroutine(self._probe(folder))
         return any(not folder.error for folder in self._folders)
@@ -92,7 +102,7 @@ class Spool:
         """A new file, which the caller closes.  None if no folder takes one."""
         self._folders.rotate()
         working = [folder for folder in self._folders if not folder.error]
-        for folder in sorted(working, key=lambda each: each.lane.depth if each.lane else 0):
+        for folder in sorted(working, key=lambda each: each.depth):
             if file := await self._open_in(folder):
                 return file
         return None
@@ -107,12 +117,21 @@ class Spool:
             return None
         folder.lane = folder.lane or self._runtime.threads.lane(f"spool {folder.path}")
         try:
-            file = await folder.lane.run(_create, folder.path)
+            file = await self.run(folder, _create, folder.path)
         except OSError as error:
             self.set_error(folder, error.errno or errno.EIO)
             return None
         self._open_files.add(1)
         return SpoolFile(self, folder, file, self._runtime.entropy(KEY_LENGTH))
+
+    async def run(self, folder: _Folder, function: Callable[..., T], *arguments: object) -> T:
+        """Call the function on the folder's thread.  Raises OSError, also if the disk hangs."""
+        assert folder.lane is not None
+        try:
+            result: T = await deadline(folder.lane.run(function, *arguments), HANGS_AFTER, self._runtime.reactor)
+        except DeadlineExceeded:
+            raise TimeoutError(errno.ETIMEDOUT, "the disk does not answer") from None
+        return result
 
     def set_error(self, folder: _Folder, number: int) -> None:
         """Note that a folder has failed with this errno, or with 0 that it works again."""
@@ -155,9 +174,8 @@ class SpoolFile:
 
     async def append(self, pieces: Sequence[bytes]) -> None:
         """Write the pieces, none of which may cross a multiple of READ.  Raises Busy."""
-        assert self._folder.lane is not None
         try:
-            await self._folder.lane.run(self._write_or_close, pieces)
+            await self._spool.run(self._folder, self._write_or_close, pieces)
         except OSError as error:
             self._spool.set_error(self._folder, error.errno or errno.EIO)
             raise Busy(f"the gateway could not keep the body on its disk: {error.strerror}; try again") from None
@@ -184,9 +202,10 @@ class SpoolFile:
 
     async def read_all(self) -> bytes:
         """Read and verify all bytes.  Raises LocalFileError."""
-        assert self._folder.lane is not None
-        content: bytes = await self._folder.lane.run(lambda: b"".join(map(self._block, range(len(self._crcs)))))
-        return content
+        try:
+            return await self._spool.run(self._folder, lambda: b"".join(map(self._block, range(len(self._crcs)))))
+        except TimeoutError as error:
+            raise LocalFileError(f"the gateway cannot read the body: {error.strerror}", "send it again") from None
 
     def read(self, offset: int, length: int) -> memoryview:
         """Read and verify a range.  Blocks: runs on a thread.  Raises LocalFileError."""

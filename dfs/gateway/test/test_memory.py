@@ -9,12 +9,14 @@ from hashlib import md5
 from random import Random
 from types import SimpleNamespace
 
+from twisted.internet.defer import Deferred
+
 from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.disk.marks import marks_of
 from dfs.gateway.http import LOOK, STALLED
 from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
-from dfs.gateway.spool import LEFT_FREE, MIN_ROOM, RETRY_AFTER
+from dfs.gateway.spool import HANGS_AFTER, LEFT_FREE, MIN_ROOM, RETRY_AFTER
 from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
 from dfs.gateway.upload_waits import LASTING
 from dfs.protocol.connection.buffers import KEPT, LONGEST
@@ -240,6 +242,17 @@ class SpoolTests(MemoryCase):
         file._file = SimpleNamespace(write=fail, fileno=real.fileno, close=real.close)
         self.assert_fails_cleanly(socket)
         self.assertTrue(real.closed)
+
+    def test_disk_hangs(self):
+        """The write is given up, and the folder takes no further file."""
+        spool = self.gateway.services.memory.spool
+        file = self.cluster.run(spool.open())
+        self.addCleanup(file.close)
+        self.patch(file._folder, "lane", SimpleNamespace(run=lambda *_: Deferred(), depth=1))
+        write = Deferred.fromCoroutine(file.append([b"x"]))
+        self.advance(HANGS_AFTER + 1)
+        self.failureResultOf(write, Busy)
+        self.assertFalse(spool.is_usable())
 
     def test_stalled_upload_gives_its_connection_up(self):
         """At the limit of connections it is closed for a new one."""
