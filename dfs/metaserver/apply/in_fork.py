@@ -20,7 +20,7 @@ _HEALING = (m.AddReplicas, c.RemoveReplicas, c.BeginCopies, c.AdoptScheme, c.Tri
 _SERVERS = (
     c.RegisterNode, c.NodeDied, c.NodeReturned, c.LabelDisks, c.PinMember, c.BeginMaintenance, c.EndMaintenance,
     c.DrainNode, c.UndrainNode, c.SetBalancing,
-    c.RemoveNode,  # it only records the wish
+    c.NodeDrained, c.RemoveNode,  # they only record that a node may go, and the wish that it does
 )  # fmt: skip
 _RECOVERY = (
     c.BeginHistory, c.BeginRun, c.SkipIds, c.RaiseIncarnation, m.ReportWitness, m.BeginRebuild, m.RecoverFile,
