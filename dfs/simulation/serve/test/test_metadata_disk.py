@@ -116,7 +116,7 @@ class MetadataDiskTests(ServeCase):
         nas = self.machine(3, has_ssd=True)
         for _ in range(6):
             nas.pull(nas.metadata)
-            self.wait(2 * DEAD_AFTER)
+            self.wait(3 * DEAD_AFTER)
             nas.mount(nas.metadata)
             self.wait(2 * DEAD_AFTER)
         self.assertIn(record_of(nas.drives[nas.metadata]).member_number, (2, 3))
