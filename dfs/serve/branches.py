@@ -93,10 +93,19 @@ def best_branch(ours: Branch, others: Iterable[Branch], last_served: int | None)
     :param last_served: the epoch that the machine remembers, or None.
     """
     best = ours
-    for theirs in others:
+    for theirs in _candidates(ours, list(others), last_served):
         if choose(best, theirs, last_served).follows:
             best = theirs
     return best
+
+
+def _candidates(ours: Branch, others: list[Branch], last_served: int | None) -> list[Branch]:
+    """At a start, only those for which the machine would leave the branch that it has last served.  Otherwise it could
+    go from there to one that is ahead, on to a third, and back again."""
+    served = next((each for each in (ours, *others) if each.epoch == last_served), None)
+    if served is None or any(each.has_leader for each in (ours, *others)):
+        return others
+    return [each for each in others if each is served or choose(served, each, last_served).follows]
 
 
 def choose(ours: Branch, theirs: Branch, last_served: int | None) -> Choice:

@@ -100,6 +100,17 @@ class SearchTests(SynchronousTestCase):
             if one.epoch != other.epoch:
                 self.assertIs(best_branch(one, [other], last_served), best_branch(other, [one], last_served))
 
+    def test_start_comes_to_rest(self):
+        """Whichever three branches lie on the disks, and whichever of them the machine has last served."""
+        for three in product(product(STATES, (ELECTING, MINORITY)), repeat=3):
+            found = [branch(state, epoch, ONE, condition) for epoch, (state, condition) in enumerate(three)]
+            for ours, last_served in product(found, range(3)):
+                followed = [ours]
+                for _ in range(4):
+                    others = [each for each in found if each is not followed[-1]]
+                    followed.append(best_branch(followed[-1], others, last_served))
+                self.assertIs(followed[-1], followed[-2])
+
 
 class RuleTests(SynchronousTestCase):
     def test_every_choice(self):
