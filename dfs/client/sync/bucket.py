@@ -18,7 +18,9 @@ from typing import Any, TypeVar
 from urllib.parse import parse_qsl, quote, urlencode
 
 import boto3
-from attrs import frozen
+import jwt
+from attrs import Factory, frozen
+from botocore import UNSIGNED
 from botocore import exceptions as boto
 from botocore.config import Config
 from botocore.session import Session
@@ -40,6 +42,8 @@ RESUMES = 3
 
 MOST_FAILURES = 32
 """If the service fails on so many requests in a row, it is taken to be down or full."""
+
+TOKEN_SECONDS = 3600
 
 CHECKSUM_HEADER = "x-amz-checksum-"
 
@@ -90,6 +94,19 @@ UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
 """What comes of a question that the keys may not ask, or that the service does not know."""
 
 
+@frozen
+class _Resource:
+    """What a GetObject asks for instead of an object.
+
+    :ivar url: "" for that of the bucket.
+    :ivar credentials: headers that take the place of the signature.
+    """
+
+    url: str
+    query: str
+    credentials: Mapping[str, str] = Factory(dict)
+
+
 class Service:
     """One S3 endpoint.  Creating it blocks, and raises CommandFailed.
 
@@ -128,6 +145,7 @@ class Service:
             credentials.token = credentials.token and pasted(credentials.token)
             secret = credentials.secret_key = pasted(credentials.secret_key, keeps_spaces=True)
             self._hints = HINTS if secret == pasted(secret) else HINTS | {"SignatureDoesNotMatch": PADDED}
+        self._credentials = credentials
         self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url: str = self.client.meta.endpoint_url
         for operation in ("PutObject", "CreateMultipartUpload"):
@@ -135,6 +153,7 @@ class Service:
             self.client.meta.events.register(f"before-call.s3.{operation}", _send_headers)
         self.client.meta.events.register("provide-client-params.s3.GetObject", _keep_resource)
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_resource)
+        self.client.meta.events.register_first("choose-signer.s3.GetObject", _sign_unless_token)
         self.client.meta.events.register("after-call.s3", self._note_time)
 
     def _note_time(self, http_response: Any, **_: Any) -> None:
@@ -164,26 +183,38 @@ class Service:
         return await self.run(lambda: getattr(self.client, operation)(**parameters))
 
     async def document(self, bucket: str, query: Mapping[str, str], most: int, path: str = "") -> bytes:
-        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``most`` bytes.
+        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``most`` bytes."""
+        resource = _Resource(path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote))
+        return await self.run(self._fetch, bucket, resource, most, path or f"/{bucket}?{next(iter(query))}")
 
-        It is sent as a GetObject with another URL, because boto3 parses the answer of every other operation."""
-        resource = path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote)
+    async def metrics(self, path: str, limit: int) -> bytes:
+        """GET a page of MinIO's metrics, which takes a token instead of a signature.  It may have ``limit`` bytes."""
 
-        def fetch(tries: int) -> bytes:
-            try:
-                with closing(self.client.get_object(Bucket=bucket, Key="-", Resource=resource)["Body"]) as body:
-                    if len(content := bytes(body.read(most))) == most or body.read(1):
-                        raise Refused(f"{self.url} has sent a document of more than {most >> 20} MiB")
-                    return content
-            except boto.ClientError as error:
-                error.operation_name = f"GET {path or f'/{bucket}?{next(iter(query))}'}"
+        def fetch() -> bytes:
+            keys = self._credentials.get_frozen_credentials()
+            claims = {"sub": keys.access_key, "iss": "prometheus", "exp": self.now_ms // 1000 + TOKEN_SECONDS}
+            secret = _hmac_block(keys.secret_key)
+            headers = {"Authorization": f"Bearer {jwt.encode(claims, secret, 'HS512')}"}
+            if keys.token:
+                headers["X-Amz-Security-Token"] = keys.token
+            return self._fetch("minio", _Resource(self.url.rstrip("/") + path, "", headers), limit, path)
+
+        return await self.run(fetch)
+
+    def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str, tries: int = RESUMES) -> bytes:
+        """Send a GetObject with another URL, because boto3 parses the answer of every other operation.  It blocks."""
+        try:
+            with closing(self.client.get_object(Bucket=bucket, Key="-", Resource=resource)["Body"]) as body:
+                if len(content := bytes(body.read(limit))) == limit or body.read(1):
+                    raise Refused(f"{self.url} has sent a document of more than {limit >> 20} MiB")
+                return content
+        except boto.ClientError as error:
+            error.operation_name = f"GET {title}"
+            raise
+        except (boto.ResponseStreamingError, boto.IncompleteReadError):
+            if tries == 1:
                 raise
-            except (boto.ResponseStreamingError, boto.IncompleteReadError):
-                if tries == 1:
-                    raise
-            return fetch(tries - 1)
-
-        return await self.run(fetch, RESUMES)
+        return self._fetch(bucket, resource, limit, title, tries - 1)
 
     async def host_id(self, bucket: str) -> str:
         """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster.
@@ -258,9 +289,19 @@ def _keep_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) ->
 
 
 def _ask_for_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
-    if context["dfs_resource"]:
-        url, query = context["dfs_resource"]
-        params["url"] = f"{url or params['url'].removesuffix('-')}?{query}".removesuffix("?")
+    if resource := context["dfs_resource"]:
+        params["url"] = f"{resource.url or params['url'].removesuffix('-')}?{resource.query}".removesuffix("?")
+        params["headers"].update(resource.credentials)
+
+
+def _sign_unless_token(context: dict[str, Any], **_: Any) -> object:
+    resource = context.get("dfs_resource")
+    return UNSIGNED if resource and resource.credentials else None
+
+
+def _hmac_block(secret: str) -> bytes:
+    """Pad a secret with zeros, as HMAC does itself.  PyJWT warns of the short secrets that MinIO allows."""
+    return secret.encode().ljust(hashlib.sha512().block_size, b"\0")
 
 
 def _ask_for_checksum(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:

@@ -94,6 +94,28 @@ class ImportTests(GuideCase):
         self.serve(1, disks)
         self.assertIn("Erased 1 version", self.dfs(*move))
 
+    def test_upload_in_flight(self):
+        """An upload that began before the move stops it, and the next move brings what it has stored."""
+        theirs = self.start_minio()
+        theirs.create_bucket(Bucket="photos")
+        theirs.put_object(Bucket="photos", Key="a", Body=b"old")
+        self.environment |= aws_environment(self.folder, self.url, KEYS)
+        self.serve(1, self.disks("data"))
+        move = "import", self.url, "--move", "--yes", "--bucket", "photos"
+
+        signed = theirs.generate_presigned_url("put_object", {"Bucket": "photos", "Key": "a"})
+        upload = HTTPConnection(self.url.removeprefix("http://"))
+        self.addCleanup(upload.close)
+        upload.request("PUT", signed.removeprefix(self.url), b"ne", {"Content-Length": "3"})
+        self.assertIn("still receiving 1 upload", self.dfs(*move, code=1))
+
+        upload.send(b"w")
+        self.assertEqual(upload.getresponse().status, 200)
+        versions = theirs.list_object_versions(Bucket="photos")["Versions"]
+        self.assertEqual([each["VersionId"] for each in versions], ["null"])  # although versioning is on by now
+        self.assertIn("Erased 1 version", self.dfs(*move))
+        self.assertEqual(self.dfs("get", "photos/a", "-"), "new")
+
     def other_service(self):
         """From Python, and in pages of three.  The source is our own gateway, which lists neither tags nor locks."""
         theirs = boto_client(self.url, KEYS)

@@ -14,6 +14,7 @@ plan      what one name needs, or why it is in conflict
 versions  one pass over the names of a bucket
 move      the passes that also erase at the source
 eraser    the requests for that
+in_flight the uploads that are under way at the source
 settings  reads the settings of a bucket at the source
 proxies   the policies that need --trusted-proxy
 users     users, keys and policies

@@ -5,8 +5,9 @@ Names go in batches, each no larger than the room on the disks.  A batch takes t
 1. Copy what is missing, as any import does.
 2. Read every version back, and see that each of its chunks has all its copies or shards.
 3. Wait until the cluster has no problem.
-4. List the names at the source again.  If one has changed, an application is still running, and the move stops.
-5. Erase the versions by id, the oldest of each name first.
+4. Before the first null version goes, see that no upload is under way that could replace it.
+5. List the names at the source again.  If one has changed, an application is still running, and the move stops.
+6. Erase the versions by id, the oldest of each name first.
 
 A version is erased only if step 2 has found it in dfs, or if the question before the move has counted it as one that
 dfs does not keep.  A name with any other version stays whole at the source, and is reported.
@@ -32,6 +33,7 @@ from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, U
 from dfs.client.health.words import count
 from dfs.client.sync.bucket import Refused, Replaced
 from dfs.client.sync.importing.eraser import Eraser
+from dfs.client.sync.importing.in_flight import METRICS_CACHE_SECONDS, uploads_in_flight
 from dfs.client.sync.importing.listing import SourceVersion
 from dfs.client.sync.importing.options import ImportObserver
 from dfs.client.sync.importing.room import TOO_FULL, Space, obstacle
@@ -94,6 +96,8 @@ class BucketMove:
         self._may_drop = may_drop
         self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
         self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
+        self._metrics_fresh_at = self._reactor.seconds() + METRICS_CACHE_SECONDS
+        self._have_early_uploads_ended = False
         self._token = route.runtime.entropy(8).hex()
         self._failed: set[str] = set()
         self._room = self._progress = self.erased = 0
@@ -175,6 +179,8 @@ class BucketMove:
         await for_each(self._reactor, _each_of(batch.names), copy, self._route.options.small_files)
         self._room = 0 if full else max(0, self._room - batch.cost)
         if proven or weak:
+            if any(each.is_null for name in batch.names for each in name.theirs):
+                await self._check_early_uploads()
             await self._wait(heal)
             await self._check_turn()
             await self._erase(await self._unchanged(batch.after, proven))
@@ -203,6 +209,18 @@ class BucketMove:
             message = f"it stays at the source, because dfs lacks {count(unproven, 'version')} of it"
             raise Refused(message, "run the same command again, which counts what dfs does not keep and asks")
         return _Proof(name.key, erasable, copies)
+
+    async def _check_early_uploads(self) -> None:
+        """Raises StillWritten unless all uploads have ended that began before versioning was on.
+
+        One moment without any upload proves that, since each later one gets a version id of its own."""
+        if self._have_early_uploads_ended:
+            return
+        await pause(self._reactor, max(0.0, self._metrics_fresh_at - self._reactor.seconds()))
+        if uploads := await uploads_in_flight(self._source.bucket):
+            hint = "stop the applications that write to MinIO, and run the same command again; nothing is lost"
+            raise StillWritten(f"the source is still receiving {count(uploads, 'upload')}", hint)
+        self._have_early_uploads_ended = True
 
     async def _unchanged(self, after: str, proven: dict[str, list[SourceVersion]]) -> list[Name]:
         """The uploads are listed first, so each is either among them or has ended before the second listing."""

@@ -202,6 +202,7 @@ class _Import:
             message = f"dfs must not get the only copy while it has a problem. {problem.summary}"
             raise Unavailable(message, "see `dfs status`")
         await check_lasting(self._client, health.layout)
+        await self._check_metrics()
         for bucket in buckets:
             if bucket.echoes:
                 message = f"{bucket.name} has {' and '.join(bucket.echoes)}, so others would follow the move's erasing"
@@ -224,6 +225,17 @@ class _Import:
             self._observer.tell(sentence_of(consequence))
         elif confirm:
             await confirm(consequence)
+
+    async def _check_metrics(self) -> None:
+        """Refuse the move now if it could not see later whether uploads are under way."""
+        from dfs.client.sync.bucket import UNANSWERED  # these need boto3
+        from dfs.client.sync.importing.in_flight import CLUSTER_METRICS, MAX_METRICS_LENGTH
+
+        try:
+            await self._service.metrics(CLUSTER_METRICS, MAX_METRICS_LENGTH)
+        except UNANSWERED as error:
+            message = f"a move needs MinIO's metrics, to see that no upload is under way: {error.message}"
+            raise type(error)(message, "give the root keys, and the address of MinIO itself, not of a proxy") from error
 
     async def _check_room(self, space: Space, drives: Drives) -> None:
         """Raises ClusterFull unless the buckets whose move is to begin fit.

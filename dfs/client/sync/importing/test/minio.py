@@ -19,6 +19,8 @@ class FakeMinio(Service):
     :ivar notifications: the ARN and the event of each rule.
     :ivar documents: by sub-resource, those of further settings.
     :ivar stored_as: what the listing says about the place and the shards of each version.
+    :ivar in_flight: by bucket, how many PutObject requests its metrics show.
+    :ivar has_bucket_metrics: an older MinIO has only those of the cluster.
     :ivar hook: is called with the name of each request before it, and with "erased" after each erased version.
     :ivar on_erase: is called with each version before it is erased.
     """
@@ -36,6 +38,8 @@ class FakeMinio(Service):
         self.client, self.meta = self, SimpleNamespace(events=SimpleNamespace(register=lambda *_, **__: None))
         self.objects, self.uploads, self.versioning, self.parity, self.is_replicated = {}, [], "", 0, False
         self.notifications = []
+        self.in_flight = {}
+        self.has_bucket_metrics = True
         self.hook, self.is_dead = lambda step: None, False
 
     def put(self, key, body, is_locked=False):
@@ -92,6 +96,21 @@ class FakeMinio(Service):
         rows = "".join(_listed(key, each, self.stored_as) for key in seen for each in reversed(self.objects[key]))
         head = "<IsTruncated>false</IsTruncated><EncodingType>url</EncodingType>"
         return f"<ListVersionsResult>{head}{rows}</ListVersionsResult>".encode()
+
+    async def metrics(self, path, limit):
+        self._step("metrics")
+        if path.endswith("cluster"):
+            samples = [("minio_s3_requests", "", sum(self.in_flight.values()))]
+        elif self.has_bucket_metrics:
+            counts = {self.bucket: 0} | self.in_flight
+            samples = [("minio_bucket_requests", f'bucket="{name}",', number) for name, number in counts.items()]
+        else:
+            raise FileNotFound(path)
+        return "".join(
+            f'{family}_inflight_total{{api="{api}",{label}server="127.0.0.1:9000"}} {value}\n'
+            for family, label, number in samples
+            for api, value in (("getobject", 2), ("putobject", number))
+        ).encode()
 
     def get_object(self, Bucket, Key, VersionId="null"):
         self._step("get_object")

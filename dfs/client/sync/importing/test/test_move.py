@@ -258,6 +258,42 @@ class MoveTests(MoveCase):
         self.assertEqual((self.stored(), self.there()), ({"changed": [b"new"]}, {}))
         self.assertFalse(self.do(self.fs.folders.info("old/")).settings.versioning)
 
+    def test_upload_in_flight(self):
+        """An upload that began before the move could end just before the erasing, so the move does not get so far."""
+        self.fill({"a": [b"1"]})
+        self.minio.in_flight = {"old": 1}
+        self.once("delete_objects", lambda: vars(self.minio.objects["a"][0]).update(body=b"late"))
+        self.bring()
+        self.assertEqual(self.there(), {"a": [b"1"]})
+        self.assertEqual(self.told.errors, ["the source is still receiving 1 upload"])
+
+    def test_cached_metrics(self):
+        """MinIO's metrics can be ten seconds old, and only newer ones show what was under way when the move began."""
+        self.fill({"a": [b"1"]})
+        later = self.cluster.world.clock.callLater
+        self.once("put_bucket_versioning", lambda: later(10, self.minio.in_flight.update, {"old": 1}))
+        self.bring()
+        self.assertEqual(self.there(), {"a": [b"1"]})
+
+    def test_upload_to_another_bucket(self):
+        """It stops the move only if the metrics do not tell the buckets apart."""
+        self.fill({"a": [b"1"]})
+        self.minio.in_flight = {"other": 1}
+        for self.minio.has_bucket_metrics, left in (False, {"a": [b"1"]}), (True, {}):
+            self.bring()
+            self.assertEqual(self.there(), left)
+
+    def test_unreadable_metrics(self):
+        """The move is refused before it changes anything."""
+
+        def refuse():
+            raise PermissionDenied("403")
+
+        self.fill({"a": [b"1"]})
+        self.once("metrics", refuse)
+        self.assertIn("needs MinIO's metrics", str(self.assertRaises(PermissionDenied, self.bring)))
+        self.assertEqual((self.minio.versioning, self.stored()), ("", {}))
+
     def test_slow_upload(self):
         """One that began before the move ends as version null with its old time, which is not erased unseen."""
         self.fill({"open": [b"1"], "slow": [b"2"]})
