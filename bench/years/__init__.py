@@ -1,0 +1,5 @@
+"""What a large cluster costs over the years, counted without storing its bytes or waiting for its days.
+
+phantoms   objects that have rows in the tables and in the saved indexes, but no bytes
+stand_in   the `dfs` command with disks that answer for phantoms, and with counters
+"""
