@@ -264,7 +264,7 @@ class FullDisksCase(ServeCase):
         self.goes_on()
 
     def small_objects(self) -> None:
-        """They lie in segments, which give space back only when they are compacted."""
+        """They lie in segments, which give space back by holes or by compaction."""
 
         def race(length: int) -> None:
             try:

@@ -25,15 +25,25 @@ _GROUP = Struct("=QQQ")  # kind, bytes allotted, bytes used
 _FLAGS = Struct("=I4x")
 
 
+def is_btrfs(descriptor: int) -> bool:
+    """Whether this open file or folder lies on a btrfs."""
+    return bool(_kinds_of_block_groups(descriptor))
+
+
 def keeps_one_copy(descriptor: int) -> bool:
     """Whether this open folder lies on a btrfs that keeps one copy of its data."""
+    kinds = [kind for kind in _kinds_of_block_groups(descriptor) if kind & DATA]
+    return bool(kinds) and not any(kind & REDUNDANT for kind in kinds)
+
+
+def _kinds_of_block_groups(descriptor: int) -> list[int]:
+    """The flags of each kind.  Empty on another file system."""
     try:
         answer = fcntl.ioctl(descriptor, SPACE_INFO, _HEADER.pack(SLOTS, 0) + bytes(SLOTS * _GROUP.size))
     except OSError:  # other file systems do not know the request, and say so with many different numbers
-        return False
+        return []
     groups = list(_GROUP.iter_unpack(answer[_HEADER.size :]))[: _HEADER.unpack_from(answer)[1]]
-    kinds = [kind for kind, _, _ in groups if kind & DATA]
-    return bool(kinds) and not any(kind & REDUNDANT for kind in kinds)
+    return [kind for kind, _, _ in groups]
 
 
 def stop_copying(descriptor: int) -> None:

@@ -23,8 +23,8 @@ and its tweak is its number in the file.  XTS encrypts each block of 16 bytes by
 The last block is padded with zeros, which the 16 extra bytes have room for.  So the length on the disk tells the exact
 length, and no ciphertext is stolen.  An empty file has no header.  Gaps are filled with encrypted zeros, not holes.
 
-Unlike a plain file, a range that was not synced before a power cut may read as noise instead of zeros.  A file whose
-header is lost reads as zeros, and gets a new one at its next write.
+Unlike a plain file, a range that was not synced before a power cut may read as noise instead of zeros.  A punched
+hole always does.  A file whose header is lost reads as zeros, and gets a new one at its next write.
 Nothing here detects damage or forgery: the checksums above this layer find damage.
 Only one open file at a time may change a file's length.
 """
@@ -235,6 +235,9 @@ class EncryptedFile:
             self._write((), length, length)
         else:
             self._file.truncate(START + length + BLOCK)
+
+    def punch_hole(self, length: int, offset: int) -> bool:
+        return self._file.punch_hole(length, START + offset)
 
     def sync(self) -> None:
         self._file.sync()

@@ -78,6 +78,14 @@ class IDiskFile(Interface):
     def truncate(length: int) -> None:
         """Cut or extend with zeros.  Not durable before :meth:`sync`."""
 
+    def punch_hole(length: int, offset: int) -> bool:
+        """Give the space of whole pages within the file back to the file system.  The length stays, and the range
+        reads as anything.  Returns False, and changes nothing, where that would not free the space.
+
+        Not durable before :meth:`sync`, but any part of it may reach the disk before earlier writes do.  It may raise
+        DiskFull, because a hole splits an extent.  Only dfs.erasing.unlink calls this.
+        """
+
     def sync() -> None:
         """fdatasync: when it returns, bytes and length are durable (the *name* is not:
         see :meth:`IDisk.sync_folder`).  Raises SyncFailed, which is final for this file."""

@@ -69,6 +69,9 @@ class OverlayFile:
         cut = ((at, page[: length - at]) for at, page in content.pages.items() if at < length)
         content.pages = {at: page.ljust(PAGE, b"\0") for at, page in cut}
 
+    def punch_hole(self, length: int, offset: int) -> bool:
+        return False
+
     def allocate(self, length: int) -> None:
         """Do nothing, like the methods below."""
 

@@ -69,6 +69,18 @@ class EmptySegment:
 
 
 @frozen
+class RemovedRecords:
+    """A chunk folder is about to punch holes over the records that a scan has found marked as removed.
+
+    :ivar is_whole: the scan could account for every byte of the segment.
+    :ivar are_marks_durable: the segment was synced before the scan, and no record was marked meanwhile.
+    """
+
+    is_whole: bool
+    are_marks_durable: bool
+
+
+@frozen
 class LeaderStep:
     """A leader is about to propose a command or to send an order that is not known to be harmless."""
 
@@ -108,4 +120,4 @@ class DiskKey:
     served: Lineage
 
 
-Proof = OrderedPiece | DuplicatePiece | EmptySegment | LeaderStep | MemberFolder | DiskKey
+Proof = OrderedPiece | DuplicatePiece | EmptySegment | RemovedRecords | LeaderStep | MemberFolder | DiskKey

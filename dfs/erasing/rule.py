@@ -17,6 +17,7 @@ from dfs.erasing.proofs import (
     MemberFolder,
     OrderedPiece,
     Proof,
+    RemovedRecords,
 )
 from dfs.protocol.lineage import Lineage, contains
 
@@ -30,6 +31,7 @@ class Verdict(enum.Enum):
     PIECE_QUARANTINE_OVER = "its time in the quarantine is over, and nothing needs it"
     PIECE_DUPLICATE = "the same folder holds it in another place"
     SEGMENT_EMPTY = "all records of the segment are removed"
+    RECORDS_REMOVED = "the records are durably marked as removed"
     STEP_WITHOUT_FORK = "no fork is open"
     MEMBER_REMOVED = "the member has applied its own removal"
     MEMBER_UNUSED = "the member has never received an entry"
@@ -41,6 +43,7 @@ class Verdict(enum.Enum):
     PIECE_KEPT_AS_ONLY_COPY = "the folder has no other copy of it"
     SEGMENT_KEPT_IN_USE = "the segment holds replicas"
     SEGMENT_KEPT_DAMAGED = "a part of the segment cannot be read"
+    RECORDS_KEPT_UNSYNCED = "a power cut could undo the removal of a record"
     STEP_HELD_IN_FORK = "the cluster's history has forked"
     MEMBER_KEPT_IN_FORK = "a fork is open"
     MEMBER_KEPT_UNREADABLE = "the member's log is damaged or cannot be read"
@@ -66,6 +69,7 @@ _ALLOWED = (
     *_OF_CAUSE.values(),
     Verdict.PIECE_DUPLICATE,
     Verdict.SEGMENT_EMPTY,
+    Verdict.RECORDS_REMOVED,
     Verdict.STEP_WITHOUT_FORK,
     Verdict.MEMBER_REMOVED,
     Verdict.MEMBER_UNUSED,
@@ -82,6 +86,8 @@ def decide(proof: Proof) -> Verdict:
             return Verdict.PIECE_DUPLICATE if proof.kept == proof.piece else Verdict.PIECE_KEPT_AS_ONLY_COPY
         case EmptySegment():
             return _decide_segment(proof)
+        case RemovedRecords():
+            return _decide_records(proof)
         case LeaderStep():
             return Verdict.STEP_HELD_IN_FORK if proof.is_forked else Verdict.STEP_WITHOUT_FORK
         case MemberFolder():
@@ -110,6 +116,14 @@ def _decide_segment(proof: EmptySegment) -> Verdict:
     if not proof.is_whole:
         return Verdict.SEGMENT_KEPT_DAMAGED
     return Verdict.SEGMENT_EMPTY
+
+
+def _decide_records(proof: RemovedRecords) -> Verdict:
+    if not proof.are_marks_durable:
+        return Verdict.RECORDS_KEPT_UNSYNCED
+    if not proof.is_whole:
+        return Verdict.SEGMENT_KEPT_DAMAGED
+    return Verdict.RECORDS_REMOVED
 
 
 def _decide_member_folder(proof: MemberFolder) -> Verdict:

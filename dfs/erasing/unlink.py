@@ -1,7 +1,7 @@
-"""The calls that delete a file of pieces, a member's folder or a disk's key.
+"""The calls that delete a file of pieces or a part of one, a member's folder or a disk's key.
 
 An import contract in pyproject.toml names who may use this module, and dfs.erasing.test.test_callers keeps such calls
-out of all others.  Everything here blocks, raises DiskError, and needs no free space.
+out of all others.  Everything here blocks and raises DiskError.  Only a hole may need free space.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from dfs.disk.errors import NotFound
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.small_files import erasing
 from dfs.erasing import rule
 from dfs.erasing.gate import ErasurePermit
@@ -29,6 +29,13 @@ def erase_file(disk: IDisk, path: str, permit: ErasurePermit, is_durable: bool =
         disk.unlink(path)
     if is_durable:  # also if it was missing: whoever removed it may have died before the sync
         disk.sync_folder(_parent(path))
+
+
+def erase_range(file: IDiskFile, offset: int, length: int, permit: ErasurePermit) -> bool:
+    """Punch a hole over whole pages of a segment.  Returns False where the file system would not free them.  The
+    caller syncs the file."""
+    assert permit.verdict.is_allowed
+    return file.punch_hole(length, offset)
 
 
 def erase_member_folder(disk: IDisk, path: str, proof: MemberFolder) -> Verdict:

@@ -7,7 +7,7 @@
 - a replica in a file of its own: :mod:`~dfs.chunkserver.files.writer`, :mod:`~dfs.chunkserver.files.reader`,
   :mod:`~dfs.chunkserver.files.footer`;
 - small replicas in segments: ``segment_format``, ``segment_writer``, ``segment_reader``, ``segment_scan``,
-  ``segment_summary``;
+  ``segment_summary``, and ``segment_table``, which counts their space in memory;
 - :mod:`~dfs.chunkserver.files.startup`: what a start checks;
 - what spares it most of that: ``saved_index``, which holds ``index_block``, and ``markers``;
 - :mod:`~dfs.chunkserver.files.numbers`: the numbers of adds and removes;

@@ -20,8 +20,11 @@ the reservation.  Everything here blocks.  Big endian::
        1   blocks of the snapshot (dfs.chunkserver.files.index_block)
        2   the end of the snapshot: bytes of all replicas u64, replicas with a file of their own u64
        3   a batch: whether a start must list the folders u8, count of segments u32; of each segment its number u32,
-           length u64 (0: no longer known), removed bytes u64 and whether it has a summary u8; then changes, each a
-           length u8 and a record or a key
+           the bytes that it takes u64 (0: no longer known), those of them that are wasted u64, and flags u8; then
+           changes, each a length u8 and a record or a key
+
+Flag 2 says that no more holes can be punched in the segment.  Releases up to 0.5.0 punched none.  They wrote 1 for a
+segment with a summary, which is not read any more, and take 2 for the same.
 
 Version 1 is still read.  It lists only replicas with a file of their own and has no markers: behind the cluster id come
 blocks of length u32, sum of hashes (16) and records of 72 bytes, then a CRC-32C of all that, and the reservation u64.
@@ -30,10 +33,9 @@ blocks of length u32, sum of hashes (16) and records of 72 bytes, then a CRC-32C
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from itertools import chain
-from typing import NamedTuple
 
 from attrs import frozen
 from crc32c import crc32c
@@ -41,6 +43,7 @@ from crc32c import crc32c
 from dfs.chunkserver.files.index_block import Block, block_of, decode_blocks
 from dfs.chunkserver.files.numbers import read_reserved
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.segment_table import Usage
 from dfs.chunkserver.files.writer import sync_file
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
@@ -55,7 +58,8 @@ _TOTALS = struct.Struct(">QQ")
 _BATCH = struct.Struct(">?I")
 _BLOCK_1 = struct.Struct(">I16s")
 _RECORD_1 = struct.Struct(">32s32x8s")
-_SEGMENT = struct.Struct(">IQQ?")
+_SEGMENT = struct.Struct(">IQQB")
+_PUNCHED = 2
 
 
 @frozen
@@ -69,27 +73,22 @@ class Snapshot:
     files: int
 
 
-class KnownSegment(NamedTuple):
-    """A whole segment whose replicas the index lists exactly.  ``gone``: the bytes of removed records."""
-
-    length: int
-    gone: int
-    is_summarised: bool
-
-
-_UNKNOWN = KnownSegment(0, 0, False)
-
-
 @frozen
 class Batch:
     """
-    A batch of changes to the saved index.  ``changes`` as in the file.  ``segments``: all that are known.
+    A batch of changes to the saved index.  ``changes`` and ``segments`` as in the file; see :func:`encode_segments`.
     ``must_list``: there may be files that neither the index nor a marker names.
     """
 
     changes: bytes
-    segments: Mapping[int, KnownSegment]
+    segments: bytes
     must_list: bool
+
+    def each_segment(self) -> Iterator[tuple[int, Usage | None]]:
+        """What :func:`encode_segments` was given.  Of several rows of one segment the last counts."""
+        for number, length, gone, flags in _SEGMENT.iter_unpack(self.segments):
+            is_unpunched = gone > 0 and not flags & _PUNCHED
+            yield number, Usage(length, gone, True, is_unpunched) if length else None
 
     def each_change(self) -> Iterator[bytes]:
         at = 0
@@ -111,12 +110,24 @@ class Loaded:
     end: int
 
 
+def encode_segments(segments: Iterable[tuple[int, Usage | None]]) -> bytes:
+    """The rows of segments, by their numbers.  A segment is *known* if it is whole and the index lists its replicas
+    exactly, so that a start need not read it.  None stands for one that is not known, or is gone."""
+    rows = bytearray()
+    for number, usage in segments:
+        if usage is None or not usage.whole:
+            rows += _SEGMENT.pack(number, 0, 0, 0)
+        else:
+            rows += _SEGMENT.pack(number, usage.length, usage.gone, 0 if usage.is_unpunched else _PUNCHED)
+    return bytes(rows)
+
+
 def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
     """Write a new index beside the present one, for :func:`replace`.  Returns its end.  Raises DiskError."""
     blocks, at = snapshot.blocks, START
     frames = chain(
         ((BLOCKS, b"".join(map(Block.encode, blocks[first : first + STEP]))) for first in range(0, len(blocks), STEP)),
-        [(TOTALS, _TOTALS.pack(snapshot.length, snapshot.files)), (BATCH, _encode(batch, {}))],
+        [(TOTALS, _TOTALS.pack(snapshot.length, snapshot.files)), (BATCH, _encode(batch))],
     )
     try:
         with closing(disk.open(_new(layout), create=True)) as file:
@@ -139,13 +150,10 @@ def replace(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
     disk.sync_folder(layout.root)
 
 
-def append(disk: IDisk, layout: Layout, end: int, batch: Batch, known: Mapping[int, KnownSegment]) -> int:
-    """Write a batch behind the others, for :func:`confirm`.  Returns the new end.  Raises DiskError.
-
-    :param known: the segments that the file has so far.
-    """
+def append(disk: IDisk, layout: Layout, end: int, batch: Batch) -> int:
+    """Write a batch behind the others, for :func:`confirm`.  Returns the new end.  Raises DiskError."""
     with closing(disk.open(layout.index)) as file:
-        end = _write_frame(file, end, BATCH, _encode(batch, known))
+        end = _write_frame(file, end, BATCH, _encode(batch))
         sync_file(file)
     return end
 
@@ -184,7 +192,7 @@ def load(disk: IDisk, layout: Layout) -> Loaded | None:
 def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
     blocks: list[Block] = []
     changes: list[bytes] = []
-    segments: dict[int, KnownSegment] = {}
+    segments: list[bytes] = []
     at, base, totals, must_list = START, 0, (0, 0), False
     while at < end:
         kind, length = _FRAME.unpack(file.pread(_FRAME.size, at).ljust(_FRAME.size, b"\0"))
@@ -199,11 +207,10 @@ def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
         else:
             must_list, count = _BATCH.unpack_from(content)
             rows = content[_BATCH.size : _BATCH.size + count * _SEGMENT.size]
-            segments |= {row[0]: KnownSegment(*row[1:]) for row in _SEGMENT.iter_unpack(rows)}
+            segments.append(rows)
             changes.append(content[_BATCH.size + len(rows) :])
             base = base or at
-    known = {number: each for number, each in segments.items() if each != _UNKNOWN}
-    return Loaded(Snapshot(blocks, *totals), Batch(b"".join(changes), known, must_list), base, end)
+    return Loaded(Snapshot(blocks, *totals), Batch(b"".join(changes), b"".join(segments), must_list), base, end)
 
 
 def _read_version_1(file: IDiskFile, reserved: int | None) -> Loaded | None:
@@ -218,14 +225,11 @@ def _read_version_1(file: IDiskFile, reserved: int | None) -> Loaded | None:
         records = list(_RECORD_1.iter_unpack(content[at - size : at]))
         length += sum(int.from_bytes(start[20:24], "big") for start, _ in records)
         blocks.append(block_of(b"".join(chain(*records)), int.from_bytes(total, "big")))
-    return Loaded(Snapshot(blocks, length, sum(block.size for block in blocks)), Batch(b"", {}, True), 0, 0)
+    return Loaded(Snapshot(blocks, length, sum(block.size for block in blocks)), Batch(b"", b"", True), 0, 0)
 
 
-def _encode(batch: Batch, known: Mapping[int, KnownSegment]) -> bytes:
-    rows = dict.fromkeys(known.keys() - batch.segments.keys(), _UNKNOWN)
-    rows |= {number: each for number, each in batch.segments.items() if known.get(number) != each}
-    segments = b"".join(_SEGMENT.pack(number, *each) for number, each in sorted(rows.items()))
-    return _BATCH.pack(batch.must_list, len(rows)) + segments + batch.changes
+def _encode(batch: Batch) -> bytes:
+    return _BATCH.pack(batch.must_list, len(batch.segments) // _SEGMENT.size) + batch.segments + batch.changes
 
 
 def _write_head(disk: IDisk, layout: Layout, path: str, end: int, announced: int) -> None:

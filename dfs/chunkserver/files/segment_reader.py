@@ -1,7 +1,7 @@
 """Read one replica in a segment as if it had a file of its own: chunk and footer from offset 0 on.
 
 Everything here blocks.  An open record keeps its segment's descriptor, so that it can be read to its end though the
-segment is removed meanwhile.
+segment is deleted meanwhile.  But if the record itself is removed, its bytes may become a hole under the reader.
 """
 
 from __future__ import annotations
@@ -45,6 +45,9 @@ class RecordFile:
     def truncate(self, length: int) -> None:
         raise self._read_only()
 
+    def punch_hole(self, length: int, offset: int) -> bool:
+        raise self._read_only()
+
     def sync(self) -> None:
         raise self._read_only()
 
@@ -59,6 +62,13 @@ class RecordFile:
 
     def close(self) -> None:
         self._file.close()
+
+    def check_not_removed(self) -> None:
+        """Raise NotFound if the record was removed since it was opened.  Wrong bytes are no damage then."""
+        place = self._head.place
+        head = segment_format.decode_head(self._file.pread(BODY, place.offset), place, None)
+        if head is not None and head.kind not in (REPLICA, ASIDE):
+            raise NotFound(self.path, "the record was removed", errno.ENOENT)
 
     def _read_only(self) -> DiskError:
         return ReadOnly(self.path, "a packed replica is read-only", errno.EBADF)

@@ -110,7 +110,6 @@ class Remover:
         if removal.kind is RemovalKind.STALE and is_shard(job.index):  # it was never acknowledged
             return await self._store.delete(ref, order, removal.number)
         if removal.kind is RemovalKind.RECODED:
-            self._store.packed.note_converted(ref)
             return await self._store.delete(ref, order, removal.number)
         return await self._store.trim(ref, removal.number, removal.kind.name.lower(), order)
 

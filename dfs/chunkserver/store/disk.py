@@ -15,6 +15,7 @@ import errno
 from collections.abc import Callable
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -43,7 +44,8 @@ class StoreDisk:
     :ivar watch: probes the disk while the server runs.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
     :ivar on_full: called when a write did not fit.
-    :ivar on_short: called each time that the disk is measured and :attr:`is_short`.
+    :ivar on_short: called each time that the disk is measured, and its file system is below the quarantine's mark.
+    :ivar reclaimable: tells the bytes that compaction could free.
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
@@ -54,6 +56,7 @@ class StoreDisk:
         self.on_failure: Callable[[str], None] = lambda reason: None
         self.on_full: Callable[[], None] = lambda: None
         self.on_short: list[Callable[[], None]] = []
+        self.reclaimable: Callable[[], int] = int
         self.room = Room(files, layout.quarantine, marks)
         self.is_space_known = True
         self._runtime = runtime
@@ -181,7 +184,8 @@ class StoreDisk:
     # ---- free space -----------------------------------------------------------------------------
 
     async def space(self) -> Space:
-        """``free`` is 0 where the disk does not tell, has failed, or takes no new files.
+        """The space as metadata is told it.  ``free`` includes what compaction could free.  It is 0 where the disk does
+        not tell, has failed, or takes no new files.
 
         After the first time it answers at once with what was last measured and measures anew: a report must not wait
         for threads that a slow disk holds.
@@ -192,15 +196,25 @@ class StoreDisk:
             await self.measure()
         space = self.room.space
         assert space is not None
-        return Space(space.total, 0) if self.failure or self.refusal else space
+        if self.failure or self.refusal:
+            return Space(space.total, 0)
+        return evolve(space, free=space.free + self._counted_as_free())
+
+    def _counted_as_free(self) -> int:
+        """The reclaimable bytes, as long as compaction keeps ahead of the uploads.  If it does not, or has no room to
+        work in, the leader has to know that this disk is about to refuse them."""
+        space, marks = self.room.space, self.room.marks
+        return self.reclaimable() if space is not None and space.free >= marks.uploads + marks.step else 0
 
     @property
     def is_short(self) -> bool:
         """Whether the space that is only kept for convenience should be given back."""
+        return self.is_below(self.room.marks.quarantine - self._counted_as_free())
+
+    def is_below(self, mark: int) -> bool:
+        """Whether the disk works, and its file system had fewer free bytes when it was last measured."""
         space = self.room.space
-        if space is None or not self.is_space_known or self.failure:
-            return False
-        return space.free < self.room.marks.quarantine
+        return space is not None and self.is_space_known and not self.failure and space.free < mark
 
     @property
     def refusal(self) -> str:
@@ -215,7 +229,7 @@ class StoreDisk:
 
     async def _measure_and_tell(self) -> None:
         await self.measure()
-        for listener in self.on_short if self.is_short else ():
+        for listener in self.on_short if self.is_below(self.room.marks.quarantine) else ():
             listener()
 
     async def measure(self) -> None:

@@ -11,17 +11,19 @@ missing when it is first asked for.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Set
 from contextlib import contextmanager, suppress
+from functools import partial
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.logger import Logger
 
 from dfs.chunkserver.files import markers, saved_index
 from dfs.chunkserver.files.index_block import WIDTH
 from dfs.chunkserver.files.markers import Marked
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.saved_index import Batch, KnownSegment, Loaded
+from dfs.chunkserver.files.saved_index import Batch, Loaded, Snapshot
+from dfs.chunkserver.files.segment_table import SegmentTable
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
@@ -37,34 +39,38 @@ LISTED = 20_000  # with fewer files a start lists the folders all the same, and 
 INTERVAL = 10.0  # seconds between two batches
 LEAST_LOG = 256 << 10  # bytes of batches after which a snapshot is due; one for each replica if that is more
 MOST_CHANGES = 4 << 20  # bytes of one batch
+MAX_CHANGED_SEGMENTS = 4096  # of one batch, whose rows are encoded on the reactor
 MOST_MARKERS = 100_000  # with more, an index that cannot be written is given up
 _SAVE, _HEAD = (ChunkRef(FileId(0), at, Generation(0)) for at in (0, 1))  # locks: of a whole save, of the file's head
 
 
 @frozen
 class Resumed:
-    """What a start still has to look at.  ``refs``: files that the index does not list now and that may be there;
-    ``segments``: those that need not be read."""
+    """What a start still has to look at.  ``refs``: files that the index does not list now and that may be there."""
 
     must_list: bool = True
     refs: frozenset[ChunkRef] = frozenset()
-    segments: Mapping[int, KnownSegment] = {}
     cleaned: int = 0
 
 
 class SavedIndex:
-    """:ivar known_segments: tells the segments whose replicas the index lists exactly.
+    """Saves the index of replicas and the table of segments.
+
+    :ivar unknown_segments: tells the few segments whose replicas the index may not list exactly.
     :ivar must_list: tells whether the index lacks a file that may be there, which the next start has to find.
     :ivar is_marking: changes need markers.
     """
 
-    def __init__(self, disk: StoreDisk, index: ReplicaIndex) -> None:
-        self.known_segments: Callable[[], Mapping[int, KnownSegment]] = dict
+    def __init__(self, disk: StoreDisk, index: ReplicaIndex, segments: SegmentTable) -> None:
+        self.unknown_segments: Callable[[], Set[int]] = set
         self.must_list: Callable[[], bool] = bool
         self.is_marking = False
         self._disk, self._index, self._locks = disk, index, RefLocks()
         self._changes: bytearray | None = None  # since the last batch; None if a snapshot is due
-        self._last = Batch(b"", {}, False)  # what the file says of segments and of listing
+        self._segments = segments
+        self._changed_segments: set[int] = set()  # since the last batch
+        self._saved_unknown: Set[int] = set()  # what the last batch was told by unknown_segments
+        self._saved_must_list = False
         self._base = self._end = 0  # of the snapshot and of the file; 0 without a file that is certainly ours
         self._announced = self._epoch = 0
         self._markers: dict[str, bool] = {}  # those that may be on the disk, and whether each is durable
@@ -74,7 +80,8 @@ class SavedIndex:
     # ---- start
 
     async def load(self) -> Resumed:
-        """Fill the empty index, if a saved one can be believed.  Raises DFSError."""
+        """Fill the empty index, if a saved one can be believed, and enter the segments that need not be read into
+        their table.  Raises DFSError."""
         index = self._index
         found: tuple[int, Marked | None, Loaded | None] = await self._disk.with_files(_resume, index)
         cleaned, marked, loaded = found
@@ -82,14 +89,23 @@ class SavedIndex:
             self._markers, self._epoch = dict.fromkeys(marked.names, True), marked.epoch
         if loaded is None or marked is None or not loaded.end:  # the first reservation outdates a file that is there
             return Resumed(cleaned=cleaned)
-        self._base, self._end, self._last = loaded.base, loaded.end, Batch(b"", loaded.batch.segments, False)
-        self._changes, index.on_change = bytearray(), self._changed
-        self.is_marking = self._is_due = True
+        self._base, self._end = loaded.base, loaded.end
+        if loaded.batch.segments:
+            await self._disk.run(_fill, self._segments, loaded.batch)
+        self._changes = bytearray()
+        self._is_due = True
+        self._begin_marking()
         for ref in marked.refs:
             if index.place(ref) is None:
                 index.remove(ref)
-        segments = {number: each for number, each in loaded.batch.segments.items() if number not in marked.segments}
-        return Resumed(loaded.batch.must_list or index.files < LISTED, marked.refs, segments, cleaned)
+        for number in marked.segments:
+            self._segments.discard(number)
+        return Resumed(loaded.batch.must_list or index.files < LISTED, marked.refs, cleaned)
+
+    def _begin_marking(self) -> None:
+        self.is_marking = True
+        self._index.on_change = self._changed
+        self._segments.on_change = self._segment_changed
 
     # ---- changes
 
@@ -129,6 +145,12 @@ class SavedIndex:
             if len(self._changes) > MOST_CHANGES:
                 self._changes = None
 
+    def _segment_changed(self, number: int) -> None:
+        if self._changes is not None:
+            self._changed_segments.add(number)
+            if len(self._changed_segments) > MAX_CHANGED_SEGMENTS:
+                self._changes = None
+
     # ---- saving
 
     async def save(self) -> None:
@@ -139,9 +161,9 @@ class SavedIndex:
         async with self._locks.hold(_SAVE):
             if not self.is_marking:
                 await disk.run(disk.files.make_folders, disk.layout.changed)
-                self.is_marking, self._index.on_change = True, self._changed
-            has_news = self._changes is None or self._changes or self._markers or self._is_due
-            if "" in self._busy or not (has_news or self.must_list() != self._last.must_list):
+                self._begin_marking()
+            has_news = self._changes is None or self._changes or self._changed_segments or self._markers or self._is_due
+            if "" in self._busy or not (has_news or self.must_list() != self._saved_must_list):
                 return
             try:
                 await self._save()
@@ -163,19 +185,31 @@ class SavedIndex:
                 self._changes = None
             elif self._changes is None:
                 raise NoSpace(f"{disk.node} has no room to save its index")
-        changes, snapshot = self._changes, self._index.snapshot()
-        batch = Batch(bytes(changes or b""), self.known_segments(), self.must_list())
+
+        # Everything that is saved is taken in this one turn of the reactor.
+        changes = self._changes
+        changed_segments = self._changed_segments
+        unknown = self.unknown_segments()
+        batch = Batch(bytes(changes or b""), b"", self.must_list())
+        if changes is None:
+            write = partial(_write_snapshot, self._index.snapshot(), self._segments.copy(), unknown, batch)
+        else:
+            numbers = sorted(changed_segments | (unknown ^ self._saved_unknown))
+            rows = ((number, None if number in unknown else self._segments.get(number)) for number in numbers)
+            batch = evolve(batch, segments=saved_index.encode_segments(rows))
+            write = partial(saved_index.append, end=self._end, batch=batch)
         busy, done = list(self._busy), [name for name in self._markers if name not in self._busy]
         self._changes, self._epoch, self._is_due = bytearray(), self._epoch + 1, False
+        self._changed_segments = set()
+
         try:
             if busy:
                 await disk.with_files(markers.leave, busy)
-            if changes is None:
-                end = await disk.with_files(saved_index.write, snapshot, batch)
-            else:
-                end = await disk.with_files(saved_index.append, self._end, batch, self._last.segments)
+            end = await disk.with_files(write)
         except BaseException:
             self._changes = None if changes is None or self._changes is None else changes + self._changes
+            for number in changed_segments:
+                self._segment_changed(number)
             raise
         async with self._locks.hold(_HEAD):
             try:
@@ -185,7 +219,8 @@ class SavedIndex:
                 self._changes, self._end = None, 0
                 raise
             self._base, self._end = end if changes is None else self._base, end
-        self._last = Batch(b"", batch.segments, batch.must_list)
+        self._saved_unknown = unknown
+        self._saved_must_list = batch.must_list
         await self._remove(done)
 
     async def _give_up(self) -> None:
@@ -201,6 +236,23 @@ class SavedIndex:
         await self._disk.with_files(markers.remove, done)
         for name in done:
             del self._markers[name]
+
+
+def _write_snapshot(
+    snapshot: Snapshot, segments: SegmentTable, unknown: Set[int], batch: Batch, disk: IDisk, layout: Layout
+) -> int:
+    """Write a new index with the rows of all known segments, and return its end."""
+    rows = saved_index.encode_segments(row for row in segments.items() if row[0] not in unknown)
+    return saved_index.write(disk, layout, snapshot, evolve(batch, segments=rows))
+
+
+def _fill(segments: SegmentTable, batch: Batch) -> None:
+    """Enter the known segments into the table.  On a thread: nobody else uses it before the store is open."""
+    for number, usage in batch.each_segment():
+        if usage is None:
+            segments.discard(number)
+        else:
+            segments[number] = usage
 
 
 def _resume(disk: IDisk, layout: Layout, index: ReplicaIndex) -> tuple[int, Marked | None, Loaded | None]:

@@ -1,13 +1,13 @@
-"""Give the space of removed records back: the replicas left in a segment move to another one, then it is deleted.
+"""Free the space that removals have left in segments: the replicas move to another segment, then it is deleted.
+
+A removal punches a hole, so little is left: the first page of each record, and all of it on a file system without
+holes.  A segment is compacted when half of it is wasted, or when it holds little.  On a disk that runs short a
+sixteenth is enough, the most wasteful segment first.  That is why such waste is reported as free space.
 
 No healthy byte goes before its replacement is proven: a record is read and compared with its checksums, appended
 elsewhere with the same number, synced, read back and compared again; only then is it listed in its new place, and the
 old one marked as removed, so that it does not come back.  A crash in between leaves replicas in two places, which the
 next start settles (dfs.chunkserver.store.packed).  A segment goes when nothing but removed records is left in it.
-
-Copies that are converted soon after they were written leave gaps between their shards.  Such a segment is compacted
-for far less than half, once its conversions are over.  What is moved then gets a segment without new copies, so that it
-need not move again.
 
 A replica that turns out to be bad is set aside and told, as if a reader had met it.  A segment with a bad place
 where no record begins is left alone: what is damaged there is kept as it is.
@@ -16,19 +16,19 @@ where no record begins is left alone: what is damaged there is kept as it is.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.logger import Logger
 
 from dfs.chunkserver.errors import Unreadable
-from dfs.chunkserver.files import reader, segment_reader, segment_scan, segment_writer
+from dfs.chunkserver.files import reader, segment_reader, segment_writer
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import PAGE, Place, RecordHead
-from dfs.chunkserver.files.segment_scan import SegmentContent
+from dfs.chunkserver.files.segment_format import Place, RecordHead
+from dfs.chunkserver.files.segment_table import EMPTY, NOT_DUE, SHORT, SPARSE
 from dfs.chunkserver.files.segment_writer import Record
-from dfs.chunkserver.store.packed import Usage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.disk.interfaces import IDisk
@@ -52,37 +52,11 @@ BATCH = 64
 BATCH_BYTES = 4 << 20
 """Records moved at once, and the bytes of their chunks."""
 
-SPARSE = 2
-"""Half of a segment is removed before the rest of it is worth a copy."""
-
-SPARSE_IF_FULL = 16
-"""A sixteenth, on a disk that is about to end the trash: what is removed then must make room."""
-
 WORTH_FREEING = 1 << 20
-"""The segment that is written is closed once so much of it is removed, if that is all or the space is needed."""
+"""The segment that is written is closed once so much of it is wasted, if that is all or the space is needed."""
 
-SPARSE_IF_CONVERTED = 16
-WORTH_CLOSING = 8
-"""The segment that is written is closed for the gaps of conversions once these are an eighth of a full one."""
-
-SHORT = 64
-"""A segment that nobody writes to any more is moved to another, however full, if it has less than this part of what a
-segment may have."""
-
-
-def is_empty(usage: Usage) -> bool:
-    """Whether all of a segment is removed."""
-    return usage.gone >= usage.length - PAGE
-
-
-def is_sparse(usage: Usage, part: int = SPARSE) -> bool:
-    """Whether that part of a segment is removed."""
-    return part * usage.gone >= usage.length - PAGE
-
-
-def is_due(usage: Usage, size: int, part: int) -> bool:
-    """Whether a segment that is not written any more should go: that part of it is removed, or it is short."""
-    return usage.whole and (is_sparse(usage, part) or usage.length * SHORT < size)
+MAX_CANDIDATES = 64
+"""Segments that are looked at to find one whose replicas fit into the free space."""
 
 
 def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
@@ -111,8 +85,6 @@ class Compactor:
         self.moved = self.removed = 0
         self._store, self._seconds = store, runtime.reactor.seconds
         self._interval = interval
-        self._converted: dict[int, int] = {}  # by segment, the bytes that were gone a round ago
-        self._settled: set[int] = set()
         self._removals: int | None = None  # of the store, when a round last found nothing to do on a short disk
         self._rests_until = 0.0
         self._rounds = Rounds(runtime, interval, self._round, "compaction")
@@ -133,16 +105,13 @@ class Compactor:
     def _is_short(self) -> bool:
         """Later than for the quarantine, because a byte that is freed may now cost fifteen that are written."""
         disk = self._store.disk
-        space = disk.room.space
-        if space is None or not disk.is_short:
-            return False
         marks = disk.room.marks
-        return space.free < marks.trash + 2 * marks.step
+        return disk.is_below(min(marks.quarantine, marks.trash + 2 * marks.step))
 
     @property
     def _is_full(self) -> bool:
-        room = self._store.disk.room
-        return room.space is not None and room.space.free < room.marks.uploads + 16 * room.marks.step
+        disk = self._store.disk
+        return disk.is_below(disk.room.marks.uploads + 16 * disk.room.marks.step)
 
     def make_room(self) -> None:
         """The disk is short of space, so what was removed does not wait for the next round.  It takes more than
@@ -166,55 +135,65 @@ class Compactor:
 
     async def _round(self) -> None:
         packing, end = self._store.packed, self._seconds() + self._interval / PART
-        self._find_settled()
-        if packing.current in self._settled and packing.usage[packing.current].gone * WORTH_CLOSING >= packing.size:
-            await packing.abandon(packing.current)
-        for step in (self.round, self._store.packed.summarise):
+        for step in (self.round, packing.summarise, packing.punch_next):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
-        if packing.current and self._settled - packing.usage.keys():
-            await packing.abandon(packing.current)
-
-    def _find_settled(self) -> None:
-        """The segments in which conversions have left gaps, and have removed nothing for a whole round."""
-        before, usage = self._converted, self._store.packed.usage
-        self._converted = {number: each.gone for number, each in usage.items() if each.is_converted}
-        quiet = (number for number, gone in self._converted.items() if before.get(number) == gone)
-        self._settled = {number for number in quiet if is_sparse(usage[number], SPARSE_IF_CONVERTED)}
 
     async def round(self) -> int:
-        """Compact the segment that gives back most, if one is due, those first that need no room; its number, 0
-        for none.  Raises DFSError."""
-        packing, disk = self._store.packed, self._store.disk
-        await disk.measure()
-        part = SPARSE_IF_FULL if self._is_short else SPARSE
-        room = disk.room.marks.scratch(disk.room.space.writable if disk.room.space else 0)
-        current = packing.usage.get(packing.current)
-        if current and current.gone >= WORTH_FREEING and (is_empty(current) or (self._is_short and is_sparse(current))):
-            await packing.abandon(packing.current)
-        due = [
-            number
-            for number, usage in packing.usage.items()
-            if is_due(usage, packing.size, SPARSE_IF_CONVERTED if number in self._settled else part)
-            and number != packing.current
-            and usage.length - PAGE - usage.gone <= room
-        ]
-        if not due or self._alone(due):
+        """Free the space of the segment that is most worth it, if one is due.  Returns its number, or 0 for none.
+        Raises DFSError."""
+        packing = self._store.packed
+        await self._store.disk.measure()
+        await self._close_if_wasteful()
+        number = self._choose()
+        if not number:
             return 0
-        number = max(due, key=lambda each: (is_empty(packing.usage[each]), packing.usage[each].gone, -each))
+
+        if packing.may_punch(number) and packing.usage.rank(number) != EMPTY:  # holes cost less than copies
+            await packing.punch(number)
+            if packing.may_punch(number) or not self._is_due(number):
+                return number
         await self._compact(number)
         return number
 
-    def _alone(self, due: list[int]) -> bool:
-        """Whether there is only one short segment, which would just get another number."""
+    async def _close_if_wasteful(self) -> None:
+        """Close the segment that is written, so that it can be compacted."""
+        usage, current = self._store.packed.usage, self._store.packed.current
+        is_wasteful = usage.rank(current) >= (SPARSE if self._is_short else EMPTY)
+        if is_wasteful and usage[current].gone >= WORTH_FREEING:
+            await self._store.packed.abandon(current)
+
+    @property
+    def _lowest_rank(self) -> int:
+        return NOT_DUE + 1 if self._is_short else SHORT
+
+    def _choose(self) -> int:
+        """The segment of the highest rank for which something can be done, or 0."""
         packing = self._store.packed
-        has_gaps = due[0] in self._settled or is_sparse(packing.usage[due[0]])
-        return len(due) == 1 and not packing.current and not has_gaps
+        candidates = islice(packing.usage.ranked(self._lowest_rank), MAX_CANDIDATES)
+        return next((number for number in candidates if packing.may_punch(number) or self._is_due(number)), 0)
+
+    def _is_due(self, number: int) -> bool:
+        """Whether a segment should be compacted now, and its replicas fit into the free space."""
+        packing, room = self._store.packed, self._store.disk.room
+        if number == packing.current or packing.usage.rank(number) < self._lowest_rank:
+            return False
+        scratch = room.marks.scratch(room.space.writable if room.space else 0)
+        return packing.usage[number].live <= scratch and not self._is_alone(number)
+
+    def _is_alone(self, number: int) -> bool:
+        """Whether this is the only short segment, which would just get another number."""
+        packing = self._store.packed
+        if packing.current or packing.usage.rank(number) != SHORT:
+            return False
+        if self._is_short and packing.usage[number].gone >= WORTH_FREEING:
+            return False
+        return list(islice(packing.usage.ranked(SHORT), 2)) == [number]
 
     async def _compact(self, number: int) -> None:
         store, packing = self._store, self._store.packed
         store.disk.check_writable()
-        found = await self._scan(number)
+        found = await packing.scan(number)
         for batch in batches(found.replicas):
             if self._rounds.stopped:
                 return
@@ -223,23 +202,13 @@ class Compactor:
             outcomes: list[tuple[bool, Any]] = await DeferredList(moves, consumeErrors=True)
             for failure in (outcome for ok, outcome in outcomes if not ok):
                 failure.raiseException()
-        left = await self._scan(number) if found.replicas else found
+        left = await packing.scan(number) if found.replicas else found
         if permit := gate.try_permit(EmptySegment(left.whole, len(left.replicas))):
             await store.disk.with_files(remove_segment, number, permit)
-            del packing.usage[number]
+            packing.forget(number)
             self.removed += 1
-        else:  # something in it is bad or kept: not before the next start
-            packing.usage[number].whole = False
-
-    async def _scan(self, number: int) -> SegmentContent:
-        store = self._store
-        try:
-            found: SegmentContent = await store.disk.with_files(segment_scan.scan, number, False, False)
-        except ReplicaNotFound:
-            del store.packed.usage[number]  # gone without our doing: whoever reads of it is told
-            raise
-        self._store.packed.usage[number] = Usage(found.length, found.gone, found.whole, False)
-        return found
+        else:
+            packing.keep(number)
 
     async def _move(self, head: RecordHead) -> None:
         """
@@ -272,7 +241,7 @@ class Compactor:
                 raise
             store.index.add(head.held, place)
             self.moved += 1
-            await packing.erase(head.place, ref, gate.permit(DuplicatePiece(ref, moved.ref)))
+            await packing.erase(head.place, ref, gate.permit(DuplicatePiece(ref, moved.ref)), punches=False)
             return ""
 
     async def _mark_moved(self, head: RecordHead) -> None:
@@ -289,7 +258,7 @@ class Compactor:
             _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
         if footer.sha256 == head.held.sha256:
-            await store.packed.erase(head.place, ref, gate.permit(DuplicatePiece(ref, footer.ref)))
+            await store.packed.erase(head.place, ref, gate.permit(DuplicatePiece(ref, footer.ref)), punches=False)
 
 
 def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place) -> bytes:

@@ -109,6 +109,20 @@ class DiskContract:
         file.close()
         self.assertEqual(self.read("f"), b"0123xy6789")
 
+    def test_hole(self) -> None:
+        """A hole frees its pages, or the call says that it does not.  The length and all other bytes stay."""
+        content = bytes(range(256)) * 1024
+        self.write("f", content)
+        file = self.disk.open(self.path("f"))
+        file.sync()
+        before = self.disk.stat(self.path("f")).allocated
+        is_punched = file.punch_hole(40 * 4096, 4096)
+        file.sync()
+        file.close()
+        self.assertEqual(before - self.disk.stat(self.path("f")).allocated, 40 * 4096 if is_punched else 0)
+        left = self.read("f")
+        self.assertEqual((left[:4096], left[41 * 4096 :]), (content[:4096], content[41 * 4096 :]))
+
     def test_open(self) -> None:
         """A missing file is NotFound without create; exclusive creation refuses what exists."""
         self.assertRaises(NotFound, self.disk.open, self.path("f"))

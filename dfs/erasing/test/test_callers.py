@@ -92,6 +92,12 @@ class CallerTests(SynchronousTestCase):
         users = {name for name in self.under("chunkserver/") if "REMOVED" in map(name_of, self.sources[name])}
         self.assertEqual(users - readers, {"chunkserver/store/packed.py"})
 
+    def test_holes(self) -> None:
+        """S85: in the whole product only the gate's module punches a hole.  An encrypted file passes the call on."""
+        paths = [path.relative_to(ROOT) for path in ROOT.rglob("*.py") if ".punch_hole" in path.read_text("utf-8")]
+        callers = {str(path) for path in paths if "test" not in path.parts}
+        self.assertEqual(callers, {"erasing/unlink.py", "disk/encrypted.py"})
+
     def test_permits(self) -> None:
         """S85: only the gate makes a permit."""
         for name, nodes in self.sources.items():

@@ -20,6 +20,7 @@ from dfs.erasing.proofs import (
     Order,
     OrderedPiece,
     Proof,
+    RemovedRecords,
 )
 from dfs.erasing.rule import Verdict, decide
 from dfs.protocol.lineage import Lineage, Run
@@ -75,6 +76,8 @@ def local_erasures() -> Iterator[Case]:
         yield DuplicatePiece(piece, kept), kept is piece
     for is_whole, count in product(BOOLEANS, range(3)):
         yield EmptySegment(is_whole, count), is_whole and count == 0
+    for is_whole, is_durable in product(BOOLEANS, BOOLEANS):
+        yield RemovedRecords(is_whole, is_durable), is_whole and is_durable
 
 
 def leader_steps() -> Iterator[Case]:
@@ -111,7 +114,7 @@ class RuleTests(SynchronousTestCase):
     def test_pieces(self) -> None:
         """S85: a piece goes on an order only if the served state has no fork, has all changes of the folder, and is
         still in the run that gave the order.  It goes without an order only if the same folder still holds it."""
-        self.search(iter([*ordered_pieces(), *local_erasures()]), "PIECE_", "SEGMENT_")
+        self.search(iter([*ordered_pieces(), *local_erasures()]), "PIECE_", "SEGMENT_", "RECORDS_")
 
     def test_leader_steps(self) -> None:
         """S85: a leader takes no step towards an erasure while a fork is open."""

@@ -190,7 +190,8 @@ class Heartbeat:
     progress, ``clients`` those of clients among them, ``client_rate`` their bytes/s since the last beat; ``running``
     the jobs accepted and not yet reported.
 
-    ``available`` are the free bytes of its file system, and ``free`` those of them that uploads may take.
+    ``available`` are the free bytes of its file system, with those that compaction could free.  ``free`` are those of
+    them that uploads may take.
     ``is_freeing``: it is short of space, and is giving some back from its quarantine or its segments."""
 
     node: NodeNumber

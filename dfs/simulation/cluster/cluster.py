@@ -60,6 +60,7 @@ class ClusterSettings:
 
     :ivar disks: chunk servers on each machine.
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
+    :ivar has_holes: the file systems of the chunk servers free the space of a hole.
     :ivar lowers_quorum: see MetaConfig.
     :ivar convert_above: the members convert their tables a few times once they have more records; 0 for never.
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
@@ -98,6 +99,7 @@ class ClusterSettings:
     encrypted: bool = False
     disks: int = 1
     shares_disks: bool = False
+    has_holes: bool = True
     lowers_quorum: bool = False
     convert_above: int = 0
     scrubs_tables: bool = True
@@ -295,6 +297,7 @@ class SimulatedCluster:
             address = ip, PORT + count
             self.world.network.forwarded[address] = host.ip, PORT
         self._addresses[name] = address
+        host.disk.has_holes = self.settings.has_holes
         if self.settings.shares_disks:
             host.disk.volume.device = 1 + count
         self.chunks[name] = node = SimulatedNode(host, self._chunk_builder(host, rack))

@@ -47,6 +47,7 @@ def _plan_of(seed: int) -> Plan:
     settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
     settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
     settings = evolve(settings, shares_disks=Dice(World(seed).random("shared disks")).chance(0.5))
+    settings = evolve(settings, has_holes=Dice(World(seed).random("holes")).chance(0.75))
     settings = evolve(settings, convert_above=Dice(World(seed).random("store growth")).pick([0] * 6 + [30, 100]))
     settings = evolve(settings, short_ways=Dice(World(seed).random("short ways")).chance(0.4))
     settings = evolve(settings, fast_shards=Dice(World(seed).random("fast shards")).chance(0.6))

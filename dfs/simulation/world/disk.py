@@ -54,7 +54,7 @@ class Fault:
     area: tuple[int, int] | None
 
 
-CHANGES = frozenset(("pwrite", "allocate", "truncate", "make_folders", "rename", "unlink", "remove_tree"))
+CHANGES = frozenset(("pwrite", "allocate", "truncate", "punch_hole", "make_folders", "rename", "unlink", "remove_tree"))
 """The operations that a read-only disk refuses, besides opening a file for writing."""
 
 
@@ -142,6 +142,15 @@ class SimulatedFile:
         self._inode.reserved = 0
         self._disk.changed(self._inode, before)
 
+    def punch_hole(self, length: int, offset: int) -> bool:
+        self._begin("punch_hole", write=True)
+        if not self._disk.has_holes:
+            return False
+        before = self._inode.charge
+        self._inode.punch(offset, length)
+        self._disk.changed(self._inode, before)
+        return True
+
     def _check_fit(self, length: int) -> None:
         if self._disk.fit(self._inode, length) < length:
             raise DiskFull(self.path, "No space left on device", errno.ENOSPC)
@@ -201,6 +210,7 @@ class SimulatedDisk:
     :param now: wall time for ``modified``.
     :ivar slowness: factor on all costs: 1000 makes a sync take 0.4 s (S23).
     :ivar read_only: it refuses every change.
+    :ivar has_holes: its file system frees the space of a hole.
     :ivar held: while it is frozen, what the threads will go on with when it thaws; else None.
     :ivar tree: the names, for the simulator's own eyes (:mod:`dfs.simulation.cluster.disk_view`).
     :ivar operations: how many operations there were.
@@ -214,6 +224,7 @@ class SimulatedDisk:
         self.volume = Volume(capacity, [self])
         self.costs = costs if costs is not None else Costs()
         self.slowness = 1.0
+        self.has_holes = True
         self.read_only = self.is_shut_down = False
         self.held: list[Callable[[], None]] | None = None
         self.bad_sectors: WeakKeyDictionary[Inode, set[int]] = WeakKeyDictionary()
@@ -403,9 +414,9 @@ class SimulatedDisk:
 
     def fit(self, inode: Inode, length: int) -> int:
         """How long a file may get, at most ``length``."""
-        grow = length - inode.charge
+        grow = length - inode.extent
         free = self.free if grow > 0 else 0
-        return length if grow <= free or not inode.linked else inode.charge + free
+        return length if grow <= free or not inode.linked else inode.extent + free
 
     def changed(self, inode: Inode, charge_before: int) -> None:
         """A file's bytes changed."""

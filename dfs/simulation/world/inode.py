@@ -17,6 +17,7 @@ from collections.abc import Callable
 from attrs import define
 
 SECTOR = 512
+BLOCK = 4096  # what a hole frees at least
 
 
 @define(eq=False)
@@ -55,11 +56,17 @@ class Inode:
         self._changes: list[Change] = []
         self._sums: dict[object, bytes] = {}
         self._hidden: dict[int, int] = {}
+        self._holes: set[int] = set()  # the offsets of blocks
+
+    @property
+    def extent(self) -> int:
+        """The length up to which it can be written without taking more of the disk, but for its holes."""
+        return max(len(self.content), self.reserved)
 
     @property
     def charge(self) -> int:
         """Bytes that it takes of the disk."""
-        return max(len(self.content), self.reserved)
+        return self.extent - BLOCK * len(self._holes)
 
     @property
     def dirty(self) -> bool:
@@ -92,11 +99,22 @@ class Inode:
         before = bytes(self.content[offset : offset + len(content)])
         self._changes.append(Change(offset, content, before, len(self.content)))
         _write(self.content, offset, content)
+        if self._holes:
+            self._holes.difference_update(range(offset - offset % BLOCK, offset + len(content), BLOCK))
+
+    def punch(self, offset: int, length: int) -> None:
+        """Free whole blocks.  A crash treats that as a write of zeros."""
+        assert offset % BLOCK == length % BLOCK == 0, (offset, length)
+        assert offset + length <= len(self.content), (offset, length)
+        self.write(offset, bytes(length))
+        self._holes.update(range(offset, offset + length, BLOCK))
+        self._hidden = {at: mask for at, mask in self._hidden.items() if not offset <= at < offset + length}
 
     def truncate(self, length: int) -> None:
         self._sums.clear()
         self._changes.append(Change(length, None, bytes(self.content[length:]), len(self.content)))
         _truncate(self.content, length)
+        self._holes = {hole for hole in self._holes if hole + BLOCK <= length}
 
     def sync(self) -> None:
         """All changes but the lost ones are durable."""
@@ -136,6 +154,7 @@ class Inode:
             elif change.fate == "pending":
                 _apply_some(self.content, change, random)
         self.reserved = min(self.reserved, self._synced_reserved)
+        self._holes = {hole for hole in self._holes if self.content[hole : hole + BLOCK] == bytes(BLOCK)}
 
 
 def _write(content: bytearray, offset: int, new: bytes) -> None:

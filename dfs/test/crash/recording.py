@@ -166,6 +166,14 @@ class RecordedFile:
         self._file.truncate(length)
         self._recorder.note(Cut(self._inode, length))
 
+    def punch_hole(self, length: int, offset: int) -> bool:
+        """A power cut may leave any part of a hole, as of a write of zeros."""
+        self._recorder.due()
+        is_punched = self._file.punch_hole(length, offset)
+        if is_punched:
+            self._recorder.note(Write(self._inode, offset, bytes(length)))
+        return is_punched
+
     def sync(self) -> None:
         self._recorder.due()
         self._file.sync()

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+from attrs import evolve
 from crc32c import crc32c
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
@@ -153,9 +154,10 @@ class SummaryTests(PackedCase):
         self.fail("the removal never ended")
 
     def marked_meanwhile(self, late: bool) -> None:
-        """Replica 3 is deleted just after the segment was read for its summary; ``late``: the reactor hears of it after
+        """Replica 5 is deleted just after the segment was read for its summary; ``late``: the reactor hears of it after
         what it hears of the reading."""
-        self.run_now(self.store.delete(ref(2), ENDED))
+        self.put(4, 5)
+        self.run_now(self.store.packed.abandon(2))
         groups, scan, told = self.store.packed.groups, segment_scan.scan, list[Callable[[], object]]()
         add = groups.add
 
@@ -167,7 +169,7 @@ class SummaryTests(PackedCase):
         def scanned(*arguments: Any) -> SegmentContent:
             found = scan(*arguments)
             patch = self.patch(groups, "add", add_late if late else add)
-            task = Deferred.fromCoroutine(self.store.delete(ref(3), ENDED))
+            task = Deferred.fromCoroutine(self.store.delete(ref(5), ENDED))
             self.assertEqual(task.called, not late)
             patch.restore()
             return found
@@ -178,7 +180,7 @@ class SummaryTests(PackedCase):
         for tell in told:
             tell()
         self.restart()
-        self.assertEqual(self.held(), [1])
+        self.assertEqual(self.held(), [1, 2, 3, 4])
 
     def test_marked_meanwhile(self) -> None:
         """A replica that is deleted while its segment gets a summary does not come back (S15)."""
@@ -189,14 +191,17 @@ class SummaryTests(PackedCase):
         self.marked_meanwhile(late=True)
 
     def test_in_the_background(self) -> None:
-        """A segment that is full, or was marked, gets its summary from a process that goes on for long."""
+        """A segment gets its summary once it is full.  A removal does not have it read again."""
+        self.rules = evolve(self.rules, segment_size=4 * PAGE)
+        self.restart()
         clock = Clock()
         compactor = Compactor(fake_runtime(clock), self.store, interval=1.0)
         compactor.start()
         self.addCleanup(lambda: self.run_now(compactor.stop()))
-        self.run_now(self.store.delete(ref(3), ENDED))
-        self.assertFalse(self.disk.exists(self.layout.summary(1)))
+        self.put(4, 5, 6)
         clock.advance(1.0)
-        self.assertTrue(self.disk.exists(self.layout.summary(1)))
-        self.assertEqual(self.run_now(self.store.packed.summarise()), 0)
-        self.assertEqual(self.unscanned(), [1, 2])
+        self.assertTrue(self.disk.exists(self.layout.summary(2)))
+
+        self.run_now(self.store.delete(ref(6), ENDED))
+        clock.advance(1.0)
+        self.assertFalse(self.disk.exists(self.layout.summary(2)))

@@ -22,6 +22,7 @@ from dfs.protocol.errors import Busy, DiskFailed
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 
 FILE = SMALL + 1  # the length of a replica that is not packed
+LENGTHS = (FILE, 1000, 5000)  # the last leaves a hole
 
 
 class ShuffledThreads(InlineThreads):
@@ -188,7 +189,7 @@ class MarkerTests(PackedCase):
                 self.disk.crash_at(None)
                 self.assertEqual([path for path in self.touched() if len(path) == len(self.layout.chunks) + 4], [])
                 for file_id, is_there in expected.items():
-                    self.assertEqual(self.holds(file_id, FILE if file_id % 3 == 0 else 1000), is_there, (seed, file_id))
+                    self.assertEqual(self.holds(file_id, LENGTHS[file_id % 3]), is_there, (seed, file_id))
             self.restart()
             believed = self.listed()
             self.disk.unlink(self.layout.index)
@@ -213,7 +214,7 @@ class MarkerTests(PackedCase):
             if file_id <= 0:
                 await (Compactor(fake_runtime(), store).round() if file_id else store.saved.save())
             elif listed is None:
-                await put(store, ref(file_id), bytes_of(file_id, FILE if file_id % 3 == 0 else 1000))
+                await put(store, ref(file_id), bytes_of(file_id, LENGTHS[file_id % 3]))
             elif chance.random() < 0.7:
                 await store.delete(listed.ref, ENDED)
             else:

@@ -55,9 +55,10 @@ class MediumTests(PackedCase):
         self.assertEqual([self.content(number)[0] for number in (1, 2)], [1, 2])
         self.run_now(self.store.delete(ref(3), ENDED))
         self.restart()
-        self.assertEqual(self.run_now(Compactor(fake_runtime(), self.store).round()), 2)
+        compactor = Compactor(fake_runtime(), self.store)
+        self.assertEqual([self.run_now(compactor.round()) for _ in range(2)], [1, 2])
         self.restart()
-        self.assertEqual((self.store.index.place(ref(2)), self.content(3)[0]), (Place(3, PAGE), 2))
+        self.assertEqual((self.store.index.place(ref(2)), self.content(4)[0]), (Place(4, PAGE), 2))
         self.assertTrue(self.holds(1) and self.holds(2, 70_000))
 
     def test_memory(self) -> None:
@@ -66,38 +67,6 @@ class MediumTests(PackedCase):
         self.successResultOf(self.store.put_small([small(file_id, 70_000) for file_id in range(1, 6)]))
         heads = segment_scan.scan(self.disk, self.layout, 1, False).replicas
         self.assertEqual([len(batch) for batch in compaction.batches(heads)], [2, 2, 1])
-
-
-class ConversionTests(PackedCase):
-    """A quarter of the segment that is being written is removed."""
-
-    rules = evolve(PACK, segment_size=16 * PAGE)
-
-    def segments_after_rounds(self, is_converted):
-        self.successResultOf(self.store.put_small([small(file_id) for file_id in range(1, 9)]))
-        clock, found = Clock(), []
-        compactor = Compactor(fake_runtime(clock), self.store)
-        compactor.start()
-        for file_id in (1, 2, None, None):
-            if file_id and is_converted:
-                self.store.packed.note_converted(ref(file_id))
-            if file_id:
-                self.run_now(self.store.delete(ref(file_id), ENDED))
-            clock.advance(INTERVAL)
-            found.append(sorted(self.store.packed.usage))
-        self.run_now(compactor.stop())
-        self.assertTrue(all(map(self.holds, range(3, 9))))
-        return found
-
-    def test_gaps_of_conversions(self):
-        """They go once a round has passed without new ones, and new copies do not join what was moved."""
-        self.assertEqual(self.segments_after_rounds(is_converted=True), [[1], [1], [2], [2]])
-        self.put(9)
-        self.assertEqual(self.store.index.place(ref(9)).segment, 3)
-
-    def test_gaps_of_deletions(self):
-        """As many are not worth the copy, because more of that segment may be deleted at any time."""
-        self.assertEqual(self.segments_after_rounds(is_converted=False), [[1]] * 4)
 
 
 class CompactingTests(CompactingCase):
@@ -201,7 +170,7 @@ class CompactingTests(CompactingCase):
     def cut_short(self) -> None:
         """A round that moves replicas and cannot mark them in their old place."""
 
-        async def refuse(*arguments: object) -> None:
+        async def refuse(*arguments: object, punches: bool) -> None:
             raise DiskFailed("too many open files")
 
         patch = self.patch(self.store.packed, "erase", refuse)
@@ -238,8 +207,8 @@ class CompactingTests(CompactingCase):
 
     def test_short_segments(self) -> None:
         """Short segments that former processes left are put together; a single one is left as it is."""
-        self.patch(compaction, "SHORT", 1)
         self.compact()
+        self.rules = evolve(self.rules, segment_size=100 * PAGE)
         self.restart()
         self.assertEqual(self.compact(), 0)
         self.put(5)

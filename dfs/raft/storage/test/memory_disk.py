@@ -186,6 +186,9 @@ class _File:
         now = self._inode.now
         now[length:] = bytes(max(0, length - len(now)))
 
+    def punch_hole(self, length: int, offset: int) -> bool:
+        return False
+
     def sync(self) -> None:
         self._disk.count("sync", self.path)
         self._disk.syncs += 1
