@@ -245,7 +245,7 @@ class _Writer:
         reserved = (self.phantoms.first_number + self._count) // RANGE * RANGE + RANGE
         format_numbers(self._disk, layout.numbers, reserved)
         os.makedirs(layout.changed, exist_ok=True)
-        end = saved_index.write(self._disk, layout, snapshot, saved_index.Batch(b"", {}, False))
+        end = saved_index.write(self._disk, layout, snapshot, saved_index.Batch(b"", b"", False))
         saved_index.replace(self._disk, layout, end, reserved)
         return snapshot
 

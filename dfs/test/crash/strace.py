@@ -257,6 +257,12 @@ class Parser:
         if found is not None and found.inode is not None:
             self._recorder.note(Cut(found.inode, int(arguments[1])))
 
+    def _take_fallocate(self, arguments: list[str], result: int) -> None:
+        """A hole counts as a write of zeros.  Reserving space changes no byte."""
+        found = self._descriptor(arguments[0])
+        if found is not None and found.inode is not None and "PUNCH_HOLE" in arguments[1]:
+            self._recorder.note(Write(found.inode, int(arguments[2]), bytes(int(arguments[3]))))
+
     def _take_fsync(self, arguments: list[str], result: int) -> None:
         found = self._descriptor(arguments[0])
         if found is not None:
