@@ -29,6 +29,7 @@ frozen values; the other modules observe those values, and act on the result.
     actions           carries the plan out
     metadata_disk     `--metadata`: a disk with a member and no chunks
     labels            what the cluster is told about the disks
+    index_memory      the memory that the stored pieces need, and the warning before it runs out (pure)
     backups           has the metadata backed up when that is due
     stopwatches       for how long a condition has held (pure)
 

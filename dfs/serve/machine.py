@@ -70,6 +70,7 @@ class ServeOptions:
     :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
     :ivar peers: the hosts of all machines, this one too; see :mod:`dfs.serve.peers`.
     :ivar base: the real path of --from, or "".
+    :ivar index_memory: see :mod:`dfs.serve.index_memory`.
     """
 
     paths: tuple[str, ...]
@@ -82,6 +83,7 @@ class ServeOptions:
     metadata: str = ""
     peers: tuple[str, ...] = ()
     base: str = ""
+    index_memory: int | None = None
 
     @property
     def folders(self) -> tuple[str, ...]:

@@ -29,6 +29,7 @@ from dfs.serve.actions import Actor
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.branch_tracker import BranchTracker
 from dfs.serve.cluster_status import ClusterStatus, status_of
+from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import locate
 from dfs.serve.members import MemberView
@@ -88,6 +89,7 @@ class Reconciler:
         self._actor = Actor(machine, servers, self._metadata, log)
         self._split_brain = SplitBrainSearch(machine, runtime, self.branches.search.add_leads)
         self._backups = BackupSchedule(runtime, log)
+        self._memory = IndexMemory(machine.options.index_memory)
 
         self._client: Client | None = None
         self._hints: Mapping[str, str] = {}  # hosts, by member
@@ -242,7 +244,9 @@ class Reconciler:
 
     async def _report_disks(self, client: Client, seen: Observation, served: LineageReport) -> None:
         kept = set_aside.kept_folders(self._machine, served)
-        report = labels.report(self._machine, self._metadata.too_small, kept, self._servers.shortage)
+        own = (seen.nodes[disk.record.name] for disk in seen.disks if disk.record.name in seen.nodes)
+        shortage = self._servers.shortage or self._memory.warning(self._machine.name, own)
+        report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
         if served.level >= SUPERSEDED_LEVEL:
             report = evolve(report, superseded=labels.superseded(self._machine, kept))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))

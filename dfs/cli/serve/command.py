@@ -26,7 +26,7 @@ from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
-from dfs.cli.serve.memory_limit import gateway_memory
+from dfs.cli.serve.memory_limit import gateway_memory, index_memory
 from dfs.cli.sigterm import expect_sigterm
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -300,11 +300,14 @@ def _before(options: argparse.Namespace) -> None:
         if not options.join:
             raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
+    options.index_memory = None
     if not options.install:
         processes = int(options.processes or DEFAULT_PROCESSES)
         gateways = int(options.gateway_processes or default_gateways(processes))
-        fitting = gateway_memory(usable_memory(), processes + gateways - 1, len(options.names))
+        shape = usable_memory(), processes + gateways - 1, len(options.names)
+        fitting = gateway_memory(*shape)
         os.environ.update({TRASH.name: TRASH_DEFAULT, GATEWAY_MEMORY.name: str(fitting), **given_settings(settings)})
+        options.index_memory = index_memory(*shape, GATEWAY_MEMORY.parse(os.environ[GATEWAY_MEMORY.name]))
         if options.read_only:
             read_only.prepare(options)
         options.key_file, options.ready_file = KeyFile(), InheritedFile()
@@ -398,7 +401,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if options.read_only:
         doors = doors_of(options, address or network.EVERYWHERE, tell)
         return await read_only.serve(options, given, doors, runtime, tell)
-    machine = Machine(evolve(given, peers=options.peers or ()), runtime, tell)
+    machine = Machine(evolve(given, peers=options.peers or (), index_memory=options.index_memory), runtime, tell)
     first = from_environment(os.environ, {} if options.install else options.minio_variables)
     for note in minio.notes(options.minio_variables, [*options.variables, *first.variables]):
         tell(note)

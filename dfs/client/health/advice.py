@@ -89,7 +89,8 @@ CURES = {
         "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
     ),
     ProblemKind.MEMORY: Advice(
-        "Give dfs more memory, or lower DFS_GATEWAY_MEMORY.", "The server was started again. This is shown for a day."
+        "Give dfs more memory, or lower DFS_GATEWAY_MEMORY. Then restart `dfs serve`.",
+        "Each million copies and shards takes about 20 MiB. A killed server starts again, and is shown for a day.",
     ),
     ProblemKind.HALF_MOVED: Advice(
         "Keep its applications stopped. If `dfs import --move` is not running, type it again.",

@@ -138,8 +138,8 @@ def nothing_mounted(path: str) -> str:
 class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
     its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet.
-    ``shortage`` says that the kernel has lately killed a server there for lack of memory.  ``stray`` is the host of
-    a machine that seems dead, but serves a state of its own."""
+    ``shortage`` says that the kernel has lately killed a server there for lack of memory, or that the indexes are
+    about to fill it.  ``stray`` is the host of a machine that seems dead, but serves a state of its own."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]

@@ -48,6 +48,7 @@ class ServedMachine:
         self.metadata, self.leaves_out = "", False
         self.peers: tuple[str, ...] = ()
         self.hints: tuple[str, ...] = ()
+        self.index_memory: int | None = None
         self.secret = b"of the peers"
         self.state: Machine | None = None
         self.is_announced = False
@@ -124,6 +125,7 @@ class ServedMachine:
         options = ServeOptions(
             paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
         )
+        options = evolve(options, index_memory=self.index_memory)
         self._told_before_start = len(self.told)
         runtime = evolve(self.host.runtime, threads=DriveThreads(self.host.runtime.threads, self.system))
         self.state = state = Machine(options, runtime, self._tell, self.system)

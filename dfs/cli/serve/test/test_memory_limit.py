@@ -6,8 +6,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import launcher
-from dfs.cli.serve.memory_limit import MIB, gateway_memory
+from dfs.cli.serve.memory_limit import MIB, gateway_memory, index_memory
 from dfs.runtime.units import parse_size
+from dfs.serve.index_memory import WARN_FROM, needed
 
 
 class MemoryTests(SynchronousTestCase):
@@ -15,6 +16,11 @@ class MemoryTests(SynchronousTestCase):
         """It grows with the limit up to the usual one, and more disks leave less."""
         found = [gateway_memory(limit * MIB, 2, disks) // MIB for limit, disks in ((256, 1), (256, 4), (8192, 4))]
         self.assertEqual(found, [58, 55, 512])
+
+    def test_left_for_indexes(self):
+        """The 120 million pieces of doc/limits.md fit into 4 GiB, but not into 3."""
+        fits = [needed(120_000_000, 0) < WARN_FROM * index_memory(gib << 30, 2, 12, 512 * MIB) for gib in (3, 4)]
+        self.assertEqual(fits, [False, True])
 
     def test_too_little(self):
         """The limit that the refusal names is enough."""

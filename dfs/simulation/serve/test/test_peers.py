@@ -10,7 +10,7 @@ from dfs.protocol.errors import BadRequest, Forbidden
 from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
 from dfs.protocol.messages import AskPeer, GetStatus, ProblemKind
 from dfs.protocol.values import Purpose, Role
-from dfs.serve import peers
+from dfs.serve import index_memory, peers
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
@@ -68,6 +68,19 @@ class PeerTests(SynchronousTestCase):
         self.world.run(20)
         (problem,) = self.do(self.owner.health()).problems
         self.assertEqual((problem.kind, problem.subject), (ProblemKind.MEMORY, first.host.ip))
+
+    def test_indexes_fill_the_memory(self):
+        """The machine whose indexes are about to is named before any server is killed."""
+        first = self.pods[0]
+        first.index_memory = 1
+        self.patch(index_memory, "MIN_WORTH_A_WARNING", 0)
+        self.start(*self.pods)
+        self.world.run_until(lambda: first.is_announced)
+        self.assertTrue(self.do(self.owner.store(first, b"text")))
+        self.world.run(20)
+        (problem,) = self.do(self.owner.health()).problems
+        self.assertEqual((problem.kind, problem.subject), (ProblemKind.MEMORY, first.host.ip))
+        self.assertIn("is running out of memory", problem.summary)
 
     def test_other_side_of_a_fork(self):
         """The recovery is finished with the new member, although the peers have named those that still serve (S85)."""

@@ -1,0 +1,55 @@
+"""Counts the memory that the chunk servers of this machine need for what they store, and warns before it runs out.
+
+Nothing else in `dfs serve` grows with the stored data.  Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dfs.protocol.messages import NodeInfo
+from dfs.runtime.units import format_size
+
+PER_PIECE = 21  # bytes in the index of a chunk server, for each copy or shard
+PER_SEGMENT = 550
+SEGMENT_LENGTH = 64 << 20
+
+WARN_FROM = 0.9  # of the memory that is left for the indexes
+WARN_UNTIL = 0.85  # lower, so that a warning does not come and go with each upload and delete
+MIN_WORTH_A_WARNING = 16 << 20  # smaller indexes are not what fills the memory
+
+
+def needed(pieces: int, length: int) -> int:
+    """The bytes of memory for so many copies and shards of this length together.  All count as packed in segments."""
+    return PER_PIECE * pieces + PER_SEGMENT * length // SEGMENT_LENGTH
+
+
+class IndexMemory:
+    """:param available: the bytes that the processes and transfers leave for the indexes; None if that is not known."""
+
+    def __init__(self, available: int | None) -> None:
+        self._available = available
+        self._is_short = False
+
+    def warning(self, machine_name: str, nodes: Iterable[NodeInfo]) -> str:
+        """The message for `dfs status`, or "" while there is enough.
+
+        :param nodes: the chunk servers that run on this machine.
+        """
+        if self._available is None:
+            return ""
+        pieces = 0
+        length = 0
+        for node in nodes:
+            pieces += node.chunks
+            length += node.bytes
+        taken = needed(pieces, length)
+
+        share = WARN_UNTIL if self._is_short else WARN_FROM
+        self._is_short = taken >= max(MIN_WORTH_A_WARNING, share * self._available)
+        if not self._is_short:
+            return ""
+        return (
+            f"{machine_name} is running out of memory: the list of its {pieces:,} copies and shards takes about "
+            f"{format_size(taken)}, and dfs has {format_size(self._available)} for that"
+        )

@@ -1,0 +1,28 @@
+"""The warning before the indexes fill the memory."""
+
+from types import SimpleNamespace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.serve.index_memory import PER_PIECE, IndexMemory
+
+AVAILABLE = 100_000_000 * PER_PIECE
+
+
+def disks(millions, length=0):
+    return [SimpleNamespace(chunks=millions * 500_000, bytes=length // 2)] * 2
+
+
+class WarningTests(SynchronousTestCase):
+    def test_comes_early_and_stays(self):
+        """It begins at nine tenths, and a few deletes do not end it."""
+        memory = IndexMemory(AVAILABLE)
+        warned = [bool(memory.warning("nas", disks(millions))) for millions in (89, 91, 86, 84, 89)]
+        self.assertEqual(warned, [False, True, True, False, False])
+
+    def test_segments_count(self):
+        self.assertIn("its 89,000,000 copies and shards", IndexMemory(AVAILABLE).warning("nas", disks(89, 100 << 40)))
+
+    def test_small_indexes(self):
+        """They are not blamed where the transfers were given all the memory."""
+        self.assertEqual(IndexMemory(0).warning("nas", [SimpleNamespace(chunks=1000, bytes=1 << 30)]), "")
