@@ -226,7 +226,7 @@ SETTLE_AFTER: Setting[float] = Setting(
 SCRUB_PERIOD: Setting[float] = Setting(
     "DFS_SCRUB_PERIOD",
     parse_duration,
-    "14d",
+    "30d",
     "How often a chunk server verifies each of its replicas, and a metadata server its tables; 0 is never.",
 )
 SEGMENTS: Setting[str] = Setting(
