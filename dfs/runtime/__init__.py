@@ -6,6 +6,7 @@
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
     reactors.py        several reactors that share one event loop, for servers that share a process
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
+    rest.py            how long a routine job rests
     locks.py           a lock and a semaphore for long queues
     address.py         host and port; how to connect to them; names.py: looking host names up
     listening.py       where a server listens; tcp.py: what the kernel knows of a connection

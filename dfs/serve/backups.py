@@ -11,8 +11,9 @@ from dfs.client.api import connect
 from dfs.protocol.messages import Backups
 from dfs.protocol.security.logins import Login
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.rest import rest_after
 
-RETRY_AFTER = 600.0  # seconds
+RETRY_AFTER = 600.0  # seconds at least
 
 
 class BackupSchedule:
@@ -22,6 +23,7 @@ class BackupSchedule:
         self._runtime = runtime
         self._log = log
         self._running: Deferred[None] | None = None
+        self._began = 0.0
         self._not_before = 0.0
         self._logged = ""
 
@@ -29,6 +31,7 @@ class BackupSchedule:
         """Call it on the leader's machine only, with admin's login."""
         if state.is_due and self._runtime.reactor.seconds() >= self._not_before:
             self._not_before = float("inf")
+            self._began = self._runtime.reactor.seconds()
             self._running = Deferred.fromCoroutine(self._make(login)).addErrback(self._failed)
 
     async def _make(self, login: Login) -> None:
@@ -39,7 +42,8 @@ class BackupSchedule:
         self._logged = ""
 
     def _failed(self, failure: Failure) -> None:
-        self._not_before = self._runtime.reactor.seconds() + RETRY_AFTER
+        now = self._runtime.reactor.seconds()
+        self._not_before = now + max(RETRY_AFTER, rest_after(now - self._began))
         if (message := f"the metadata was not backed up: {failure.getErrorMessage()}") != self._logged:
             self._logged = message
             self._log(message)

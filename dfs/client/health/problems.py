@@ -305,7 +305,7 @@ class _Finder:
     # ---- the rest
 
     def _backup(self) -> Iterator[Problem]:
-        """Only `dfs serve` makes them by itself.  In an hour it has tried six times."""
+        """Only `dfs serve` makes them by itself.  The time of one that is making progress does not count."""
         backups = self._facts.backups
         if backups is not None and backups.due_ms >= 1000 * HOUR and self._layout.starter is Starter.SERVE:
             age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."

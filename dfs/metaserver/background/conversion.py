@@ -91,7 +91,7 @@ async def round(leader: Leader) -> bool:
     """See dfs.metaserver.background.leadership."""
     state, services = leader.conversions, leader.services
     if state.has_policies is None:
-        state.has_policies = bool(await leader.policies(1)) or bool(state.has_policies)
+        state.has_policies = bool(await leader.policies()) or bool(state.has_policies)
     if state.running:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
     state.restore_again_if_due(services.seconds())

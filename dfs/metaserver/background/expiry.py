@@ -1,7 +1,7 @@
 """A leader ends the files, versions and multipart uploads that the rules of their folder call too old.
 
-It reads only the names that are due (dfs.metaserver.apply.files.due).  Ages count in cluster time
-(dfs.metaserver.tables.clock).
+It reads only the names that are due (dfs.metaserver.apply.files.due), and the folders that are
+(dfs.metaserver.leader.agenda).  Ages count in cluster time (dfs.metaserver.tables.clock).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dfs.metaserver.apply.commands import (
     ScheduleNames,
 )
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import expiry, multipart
+from dfs.metaserver.tables import expiry, multipart, schema
 from dfs.metaserver.tables.expiry import VersionLook
 from dfs.metaserver.tables.records import ExpiryRecord
 from dfs.protocol.limits import MAX_TOGETHER
@@ -33,15 +33,15 @@ PAGE_PAUSE = 0.02  # seconds in which the tables serve others; as long as a step
 
 async def expire_files(leader: Leader) -> bool:
     """Run one step of each expiry task that is due."""
-    services, agenda = leader.services, await leader.expiry.look()
-    if agenda.due_ms is None or agenda.due_ms > leader.now_ms():
+    services = leader.services
+    folders = await leader.agenda.due_for_expiry()
+    if not folders and await leader.next_name_ms.look() > leader.now_ms():
         return False
-    for folder, record in agenda.folders:
-        if record.due_ms <= leader.now_ms():
-            await _look_at_folder(leader, folder, record)
+
     began = services.seconds()
-    for folder in agenda.unscheduled:
-        await services.database.propose(ScheduleNames(folder), Changed)
+    is_scheduling = False
+    for folder in folders:
+        is_scheduling |= await _tend_folder(leader, folder)
     names = await services.database.look(expiry.due_names, leader.now_ms())
     by_folder = defaultdict(list)
     for name in names:
@@ -50,9 +50,23 @@ async def expire_files(leader: Leader) -> bool:
         looks = await _expire(leader, folder, own)
         command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in looks))
         await services.database.propose(command, Changed)
-    if has_more := bool(agenda.unscheduled) or len(names) == expiry.PAGE:
+    if has_more := is_scheduling or len(names) == expiry.PAGE:
         await deferLater(services.runtime.reactor, max(PAGE_PAUSE, min(1.0, services.seconds() - began)))
     return has_more
+
+
+async def _tend_folder(leader: Leader, folder: str) -> bool:
+    """Do what is due for a folder as a whole.  Returns whether some of its names lacked their due times."""
+    database = leader.services.database
+    record = await database.look(schema.EXPIRY.get, folder)
+    if record is None:
+        return False
+    if record.due_ms <= leader.now_ms() and await database.look(expiry.has_uploads, record.expiry):
+        await _look_at_folder(leader, folder, record)
+    if record.scheduled == schema.ALL_COUNTED:
+        return False
+    await database.propose(ScheduleNames(folder), Changed)
+    return True
 
 
 async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionLook]:

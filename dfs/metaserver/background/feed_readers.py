@@ -5,12 +5,11 @@ A mirror's name often tells its folder, so only those who may list that are show
 
 from __future__ import annotations
 
-from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.clock import DAY_MS, age_ms
 from dfs.metaserver.tables.mirrors import list_mirrors
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.subscriptions import Progress, progress
+from dfs.metaserver.tables.subscriptions import Progress
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
@@ -21,16 +20,13 @@ KINDS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
 
 async def round(leader: Leader) -> bool:
     services = leader.services
-    mirrors, targets = await services.database.look(_look, services.wall_ms(), leader.now_ms())
+    mirrors = await services.database.look(list_mirrors, services.wall_ms(), leader.now_ms())
+    targets = await leader.feed_progress.look()
     if leader.active:
         found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
         _judge_targets(leader, targets)
     return False
-
-
-def _look(store: IKeyValueStore, wall_ms: int, time_ms: int) -> tuple[list[MirrorLag], list[Progress]]:
-    return list_mirrors(store, wall_ms, time_ms), progress(store)
 
 
 def _judge_targets(leader: Leader, targets: list[Progress]) -> None:

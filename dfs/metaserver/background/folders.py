@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from attrs import evolve
 from twisted.internet.task import deferLater
 
-from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
     ContinueRename,
@@ -15,14 +11,9 @@ from dfs.metaserver.apply.commands import (
     CountNames,
     TendHistory,
 )
-from dfs.metaserver.apply.files import snapshots
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import folders, schema
-from dfs.metaserver.tables.table import Table
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables import folders
 from dfs.protocol.messages import Done
-
-FOLDERS_AT_ONCE = 32
 
 
 async def count_names(leader: Leader) -> bool:
@@ -57,28 +48,8 @@ async def continue_renames(leader: Leader) -> bool:
 async def tend_history(leader: Leader) -> bool:
     """One step for each folder whose window has moved on, whose snapshots are due or dropped, whose feed is long, or
     whose removal can no longer be undone."""
-    database, worked = leader.services.database, False
-    for table in (schema.FOLDERS, schema.REMOVALS):
-        after = ""
-        while page := await database.look(_history_due, table, after, leader.now_ms()):
-            for after, is_due in page:
-                if is_due:
-                    if (await database.propose(TendHistory(after), Changed)).count:
-                        leader.returning.expect(leader.services.seconds())
-                    worked = True
-    return worked
-
-
-def _history_due(store: IKeyValueStore, table: Table[Any], after: str, time_ms: int) -> list[tuple[str, bool]]:
-    """
-    A page of top folders, each with whether its history needs upkeep.
-
-    :param table: its keys begin with a top folder.
-    """
-    pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
-    folders = dict.fromkeys(table.parse(key)[0] for key, _ in pairs)
-    if not folders:
-        return []
-    state = Transaction.for_reading(store)
-    state.head = evolve(state.head, time_ms=time_ms)
-    return [(folder, snapshots.is_due(state, folder)) for folder in folders]
+    due = await leader.agenda.due_for_history()
+    for folder in due:
+        if (await leader.services.database.propose(TendHistory(folder), Changed)).count:
+            leader.returning.expect(leader.services.seconds())
+    return bool(due)

@@ -48,7 +48,12 @@ def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
     if walk.stage is Stage.RESTING or not (is_over or now >= sweeps.kept_at + KEEP_EVERY):
         return walk
     at, sweeps.kept_at = leader.copies.swept_to(walk.at), now
-    return evolve(walk, stage=Stage.RESTING, at=b"") if at is None else evolve(walk, at=at)
+    if at is not None:
+        return evolve(walk, at=at)
+    if sweeps.all_began is not None:
+        sweeps.rest.add(now - sweeps.all_began, now)
+        sweeps.all_began = None
+    return evolve(walk, stage=Stage.RESTING, at=b"")
 
 
 async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) -> WalkRecord:
@@ -58,8 +63,11 @@ async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) 
     first_unfinished, now = await leader.first_unfinished.look(), leader.services.seconds()
     stored = head.generation, head.chunks
     wants_new = stored != sweeps.stored and now >= sweeps.new_at + AGAIN
-    walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new)
+    must_rest = sweeps.rest.left(now) > 0
+    walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new, must_rest)
     if begins:
+        if not walk.at:
+            sweeps.all_began = now
         sweeps.stored, sweeps.new_at = stored, now
         sweeps.go_on_with(walk)
     return walk

@@ -28,14 +28,17 @@ async def round(leader: Leader) -> bool:
     if kept is None or not leader.has_inventories():
         return False
     if kept.stage is Stage.RESTING:
-        if kept.due_ms <= leader.now_ms():
+        if kept.due_ms <= leader.now_ms() and not leader.walk_rest.left(services.seconds()):
             await _keep(leader, WalkRecord(kept.asked, leader.now_ms() + ROUTINE_MS, Stage.TRACING, is_routine=True))
         return False
     began = services.seconds()
     if (walk := state.walk) is None or (walk.asked, walk.stage) != (kept.asked, kept.stage):
         walk = state.walk = Walk(kept.asked, kept.stage, schema.place_of(kept.at) if kept.at else (0, 0), began)
     for _ in range(PAGES):
-        if not await _read_page(leader, walk, kept.folder):
+        page_began = services.seconds()
+        has_more = await _read_page(leader, walk, kept.folder)
+        leader.walk_rest.add(services.seconds() - page_began, services.seconds())
+        if not has_more:
             state.walk = None
             state.review_soon()  # for what had to wait for the trace
             stage = Stage.WALKING if walk.stage is Stage.TRACING else Stage.RESTING

@@ -29,6 +29,8 @@ from dfs.metaserver.database import Database
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.node import RaftNode
 from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.options import SCRUB_PERIOD
+from dfs.runtime.rest import rest_after
 from dfs.runtime.ticker import Ticker
 from dfs.runtime.timeout import when
 
@@ -50,6 +52,13 @@ REST = 3
 LEAST_RATE = 1000
 """Records a second, below which the scrub does not slow down for clients.  A pass must end within its period."""
 SAVE_INTERVAL = 10.0
+USUAL_PERIOD = SCRUB_PERIOD.parse(SCRUB_PERIOD.default)
+
+
+def scrub_period(setting: float, worked: float) -> float:
+    """Seconds from the end of a pass that read for so long to the next.  An owner who asks for more passes than usual
+    gets them, however long they take."""
+    return setting if setting < USUAL_PERIOD else max(setting, rest_after(worked))
 
 
 class OwnTables:
@@ -77,6 +86,7 @@ class OwnTables:
         self._ticks = self._sound_ticks = 0
         self._has_aside = self._is_scrubbing = False
         self._limit = FEWEST
+        self._worked = 0.0  # seconds that the slices of the latest pass took
         self._resting: IDelayedCall | None = None
 
     async def prepare(self, lane: ILane, machine: MetadataMachine) -> None:
@@ -153,7 +163,8 @@ class OwnTables:
 
     def _is_scrub_due(self) -> bool:
         """A wall clock that was set back by a period or more causes a pass too."""
-        scrub, period = self._machine.scrub, self._config.scrub_period
+        scrub = self._machine.scrub
+        period = scrub_period(self._config.scrub_period, self._worked)
         if not self._ticker.running or self._runtime.reactor.seconds() < self._scrub_from:
             return False
         is_due = period > 0 and (bool(scrub.position) or abs(self._runtime.wall_time() - scrub.ended) >= period)
@@ -167,6 +178,7 @@ class OwnTables:
     async def _scrub(self) -> None:
         """Go on with a pass until it is complete, or the server stops.  Raises StoreError."""
         clock = self._runtime.reactor
+        self._worked = 0.0
         while True:
             begun = clock.seconds()
             saves = begun - self._saved_at >= SAVE_INTERVAL
@@ -177,6 +189,7 @@ class OwnTables:
             if not self._ticker.running:
                 return
             took = clock.seconds() - begun
+            self._worked += took
             longest = 0.0 if self._has_aside else self._limit / LEAST_RATE - took  # an alarm waits for that pass
             for_clients = min(self._database.rest_after(took), longest)
             self._limit = max(FEWEST, self._limit // 2) if took > SLICE_TIME else min(MOST, 2 * self._limit)

@@ -23,13 +23,11 @@ from dfs.metaserver.apply.files.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.digests import digest_of, sum_of_hashes
-from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
+from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
-_NUMBER = slice(1, 9)  # in the bytes of a ReplicaRecord; decoding each record would double the cost of an inventory
 
 
 @frozen
@@ -90,17 +88,6 @@ def _is_a_writers(store: IKeyValueStore, shard: HeldReplica) -> bool:
         return False
     is_pending = shard.generation == chunk.generation and not chunk.committed
     return is_pending or is_stale(shard.generation, chunk.generation)
-
-
-def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
-    """Whether what a node tells of a range is exactly what is recorded: the same replicas under the same numbers.
-    Looks at no more records than the node has replicas there, and one."""
-    prefix = schema.REPLICAS.prefix(node)
-    start = prefix + after + b"\x00" if any(after) else prefix
-    pairs = store.scan(start, prefix + told.upto + b"\x00", told.count + 1)
-    if len(pairs) != told.count:
-        return False
-    return digest_of(sum_of_hashes([key[-12:] + value[_NUMBER] for key, value in pairs])) == told.digest
 
 
 def _holds(store: IKeyValueStore, number: int, held: list[HeldReplica] | tuple[()]) -> bool:

@@ -23,6 +23,7 @@ from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.tables.records import Stage, SweepRecord, WalkRecord
 from dfs.metaserver.tables.walks import ROUTINE_MS
 from dfs.protocol.values import NodeState
+from dfs.runtime.rest import Rest
 
 PAUSE = 0.2  # seconds between two pages
 AGAIN = 3600.0  # seconds until the new chunks, or the surplus replicas, are swept again
@@ -39,6 +40,7 @@ class Sweeps:
     :ivar walk: the record of the sweep of the chunks; None until it was read.  ``kept`` is what the tables have of it,
         since the time ``kept_at``.
     :ivar stored: the last generation and the number of chunks when the last sweep began, at the time ``new_at``.
+    :ivar all_began: when the sweep of all chunks began that is under way.  ``rest`` follows from that.
     """
 
     after: dict[int, bytes] = field(factory=dict)
@@ -50,6 +52,8 @@ class Sweeps:
     kept_at: float = 0.0
     stored: tuple[int, int] = (0, 0)
     new_at: float = 0.0
+    all_began: float | None = None
+    rest: Rest = field(factory=Rest)
     _surplus_at: float = 0.0
     _is_for_missed: bool = False
     _when: float = 0.0
@@ -85,20 +89,27 @@ class Sweeps:
 
 
 def begin_if_due(
-    walk: WalkRecord, views: Sequence[NodeView], now_ms: int, first_unfinished: int, wants_new: bool
+    walk: WalkRecord,
+    views: Sequence[NodeView],
+    now_ms: int,
+    first_unfinished: int,
+    wants_new: bool,
+    must_rest: bool = False,
 ) -> tuple[WalkRecord, bool]:
     """The record of the sweep of the chunks, given the nodes as they are now, and whether a sweep begins.
 
     :param first_unfinished: see dfs.metaserver.tables.walks.
     :param wants_new: it is time for a sweep of the new chunks.
+    :param must_rest: the routine sweep of all chunks has to wait.
     """
     known = walk.sweep or SweepRecord()
     staying = [view for view in views if view.state not in (NodeState.DEAD, *LEAVING)]
     racks, usable = {view.rack for view in staying}, Racks(staying)
     nodes = _checksums([f"{view.number} {view.rack}" for view in staying])
     with_room = _checksums([rack for rack in racks if usable.has(rack)])
+    is_routine_due = walk.due_ms <= now_ms and not must_rest
     start, owed = None, known.owed_from
-    if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and walk.due_ms <= now_ms):
+    if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and is_routine_due):
         start = b""
     elif owed is not None and not set(with_room) <= set(known.racks):
         start = owed
@@ -106,7 +117,7 @@ def begin_if_due(
         start = known.new_from
     if start is not None:
         at = min(start, walk.at) if walk.stage is Stage.WALKING else start
-        due_ms = now_ms + ROUTINE_MS if walk.due_ms <= now_ms else walk.due_ms
+        due_ms = now_ms + ROUTINE_MS if is_routine_due else walk.due_ms
         walk = evolve(walk, stage=Stage.WALKING, at=at, due_ms=due_ms)
     if len(racks) < 2 or all(map(usable.has, racks)):
         owed = None

@@ -11,6 +11,7 @@
     leases.py         which uploads still have a writer
     reserved_ids.py   ids for small files, and who was granted them
     conversions.py    chunks that wait for another scheme, and their jobs
+    agenda.py         when which top folder needs upkeep
     census.py         what the stored chunks survive
     space.py          whether space is on its way back
     trash.py          why the trash ends early, and what the owner is told

@@ -26,11 +26,10 @@ from dfs.metaserver.tables.records import CensusRecord, Walker, WalkRecord
 from dfs.metaserver.tables.walks import KEEP_EVERY
 from dfs.protocol.messages import Census
 from dfs.protocol.messages.safety import MAX_GROUPS
+from dfs.runtime.rest import Rest
 
 PAGES = 10  # of one step
 PAGES_WHILE_BUSY = 2  # of a step for which nobody waits, while the tables are busy
-REST = 10  # between two counts of several steps, as a multiple of the time that the last one took
-CREDIT = 60.0  # seconds of rest that can be saved up, so that a few short counts may follow each other at once
 WAIT = 1.5  # seconds for which a recount is waited for; clients give up after 2
 POLL = 0.02
 
@@ -75,7 +74,7 @@ class CensusTaker:
         self._running: _Count | None = None
         self._finished: _Count | None = None
         self._changes = b""  # as of the last request
-        self._next_due = float("-inf")
+        self._rest = Rest()  # between two counts of several steps
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
         """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
@@ -86,7 +85,7 @@ class CensusTaker:
         if (last := self._running or self._finished) is None or last.places != places:
             self._resume(places, self._kept)
         now, last = self._services.seconds(), self._running or self._finished
-        if last is None or last.places != places or last.is_due(self._changes, recount and now >= self._next_due):
+        if last is None or last.places != places or last.is_due(self._changes, recount and not self._rest.left(now)):
             self._running = _Count(places, self._changes, now)
         if recount and self._running is not None:
             self._running.hurries_until = self._running.began + WAIT
@@ -100,7 +99,7 @@ class CensusTaker:
             if (sums := walk.census) is not None and sums.places == digest(sorted(places.items())):
                 after, began = walk.at if walker is Walker.CENSUS else None, zero + sums.began_ms / 1000
                 counts[walker] = _Count(places, sums.changes, began, after, steps=2, resumed=now, tally=Tally.of(sums))
-                self._next_due = max(self._next_due, zero + sums.rests_until_ms / 1000)
+                self._rest.until = max(self._rest.until, zero + sums.rests_until_ms / 1000)
         if counts:
             self._running, self._finished = counts.get(Walker.CENSUS), counts.get(Walker.LAST_CENSUS, self._finished)
 
@@ -109,7 +108,7 @@ class CensusTaker:
         now, groups = self._services.seconds(), tuple(count.tally.groups())
         walk, is_long = WalkRecord(), now - count.began >= KEEP_EVERY and len(groups) <= MAX_GROUPS
         if is_long:
-            began_ms, rests_until_ms = (self._cluster_ms(each) for each in (count.began, max(now, self._next_due)))
+            began_ms, rests_until_ms = (self._cluster_ms(each) for each in (count.began, max(now, self._rest.until)))
             sums = groups, count.tally.lost_files(), count.tally.last_lost
             census = CensusRecord(digest(sorted(count.places.items())), count.changes, began_ms, rests_until_ms, *sums)
             walk = WalkRecord(at=count.after or b"", census=census)
@@ -161,7 +160,7 @@ class CensusTaker:
                 now = self._services.seconds()
                 if count.steps:
                     worked = max(0.0, now - (count.resumed or count.began) - count.rested)
-                    self._next_due = max(self._next_due, now - CREDIT) + REST * worked
+                    self._rest.add(worked, now)
                 self._running, self._finished = None, count
                 break
         count.steps += 1

@@ -3,7 +3,8 @@
 Each node is asked once in each leadership when its process is new to this leader, and again now and then, a few nodes
 at a time.  An inventory is whole when the compared ranges and the listed pages together cover everything, from the
 first place to the last.  A node whose last inventory agreed with the record, and that has stored and removed nothing
-since, is asked much more rarely, so that idle disks can rest.
+since, is asked much more rarely, so that idle disks can rest.  An inventory that had to read much is followed by the
+rest of a routine job (dfs.runtime.rest).
 
 No order to delete goes to a node before this leader has seen its whole inventory.
 """
@@ -15,6 +16,7 @@ from collections.abc import Iterable
 from attrs import define, field
 
 from dfs.metaserver.tables.schema import LAST_PLACE
+from dfs.runtime.rest import rest_after
 
 AT_ONCE = 4  # nodes that send an inventory at a time
 GIVE_UP = 120.0  # seconds without a page until its turn is over
@@ -29,13 +31,15 @@ FIRST_PLACE = bytes(12)  # where every inventory begins
 class Turn:
     """One node's inventory.  ``unknown`` counts the listed replicas that metadata does not know.  Everything up to
     ``covered`` is compared, and so are the ``spans`` above it, end by beginning.  ``cut``: the node's connection broke,
-    so it is asked again.  ``number`` was that of its last change when it was asked; it is None once a range differs."""
+    so it is asked again.  ``number`` was that of its last change when it was asked; it is None once a range differs.
+    ``worked`` are the seconds for which the tables were read for it."""
 
     heard: float
     unknown: int = 0
     covered: bytes = FIRST_PLACE
     cut: bool = False
     number: int | None = None
+    worked: float = 0.0
     spans: dict[bytes, bytes] = field(factory=dict)
 
     def begin(self) -> None:
@@ -58,6 +62,7 @@ class InventoryTurns:
         self._turns: dict[int, Turn] = {}
         self._seen: dict[int, int] = {}  # whose whole inventory was seen, and how many unknown replicas it had
         self._agreed: dict[int, tuple[int, float]] = {}  # the node's number then, and until when that spares it a turn
+        self._rests_until: dict[int, float] = {}  # counts only for those in `_seen`
         self._all_are_due = self._is_recovering = False
         self._quiet_at = 0.0
 
@@ -128,6 +133,8 @@ class InventoryTurns:
             self._seen.clear()
         if node in self._turns or now < self._due.get(node, 0.0) or len(self._turns) >= AT_ONCE:
             return False
+        if node in self._seen and now < self._rests_until.get(node, 0.0):
+            return False
         if (agreed := self._agreed.get(node)) is not None and agreed[0] == number and now < agreed[1]:
             return False
         self._agreed.pop(node, None)
@@ -148,6 +155,9 @@ class InventoryTurns:
             return False
         del self._turns[node]
         self._seen[node] = turn.unknown
+
+        # The inventories of all nodes read the same tables, so together they are one job.
+        self._rests_until[node] = turn.heard + rest_after(turn.worked * len(self._due))
         if turn.number is not None:
             self._agreed[node] = turn.number, turn.heard + EVERY_IDLE
         return True

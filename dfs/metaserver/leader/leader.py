@@ -34,6 +34,7 @@ from dfs.metaserver.healing.streams import MOST_STREAMS, first_streams
 from dfs.metaserver.healing.trimmer import Trimmer
 from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
+from dfs.metaserver.leader.agenda import Agenda
 from dfs.metaserver.leader.allocation import Allocation
 from dfs.metaserver.leader.census import CensusTaker
 from dfs.metaserver.leader.conversions import Conversions
@@ -47,17 +48,19 @@ from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, walks
+from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, subscriptions, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import with_witness
+from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
+from dfs.runtime.rest import Rest
 
 _log = Logger()
 
@@ -89,6 +92,7 @@ class Leader:
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
     :ivar most_files: with and without a name, while the tables have no room to grow.
+    :ivar agenda: when which top folder needs upkeep.
     :ivar periodic: its periodic jobs by name.
     """
 
@@ -127,8 +131,11 @@ class Leader:
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
+        self.walk_rest = Rest()
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
-        self.expiry = Cached(services.database, expiry.agenda)
+        self.agenda = Agenda(services)
+        self.next_name_ms = Cached(services.database, expiry.next_name_ms)
+        self.feed_progress = Cached(services.database, subscriptions.progress)
         self.trash_cut = Cached(services.database, schema.TRASH_CUT.get)
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
@@ -141,6 +148,7 @@ class Leader:
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
         self._states: dict[int, NodeState] = {}
+        self._policies: tuple[int, list[FolderPolicy]] | None = None  # as of which change of a policy
 
     def check(self) -> None:
         """After an await: raises Unavailable where the leadership was lost meanwhile."""
@@ -283,13 +291,19 @@ class Leader:
         new = bytes(16) + FAST_TAG if is_shard(index) and self.feature_level.has_fast_shards else bytes(32)
         return PieceOrder(index, target, sha256 or new, grant)
 
-    async def policies(self, most: int) -> list[FolderPolicy]:
-        """The first ``most`` redundancy policies, ordered by folder."""
-        found, after = await self.services.database.look(conversions.policies, None)
-        while after is not None and len(found) < most:
-            more, after = await self.services.database.look(conversions.policies, after)
-            found += more
-        return found[:most]
+    async def policies(self) -> list[FolderPolicy]:
+        """The first MAX_POLICIES redundancy policies, ordered by folder.
+
+        `dfs serve` asks in each of its rounds, so the folders are read only after a policy has changed.
+        """
+        changed = self.services.machine.changes.policies  # before the look, as in Cached
+        if self._policies is None or self._policies[0] != changed:
+            found, after = await self.services.database.look(conversions.policies, None)
+            while after is not None and len(found) < MAX_POLICIES:
+                more, after = await self.services.database.look(conversions.policies, after)
+                found += more
+            self._policies = changed, found[:MAX_POLICIES]
+        return self._policies[1]
 
     def node_changed(self, number: int) -> None:
         """The node's state may have changed: the one place that tells everything that depends on it."""

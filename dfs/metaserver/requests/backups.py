@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from weakref import ref
 
-from attrs import define, evolve
+from attrs import define, evolve, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
@@ -22,6 +22,7 @@ from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
 from dfs.protocol.messages.backups import MOST_LOST
 
 GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
+STALLED_AFTER = 600.0  # seconds without a read, after which a backup makes no progress
 
 
 @define
@@ -33,6 +34,14 @@ class _Reading:
     heard: float
     offset: int = 0
     last: bytes | None = None
+
+
+@frozen
+class _Progress:
+    """When the backup that is under way began, and until when it counts as making progress."""
+
+    began: float
+    until: float
 
 
 class BackupRequests:
@@ -48,6 +57,7 @@ class BackupRequests:
         self._reach = reach
         self._reading: _Reading | None = None
         self._due: tuple[ref[Leader], float] | None = None  # who first said so, and when
+        self._progress: _Progress | None = None
 
     async def backups(self, request: m.GetBackups) -> m.Backups:
         leader, services = self._leading(), self._services
@@ -63,12 +73,18 @@ class BackupRequests:
             return found
         if self._due is None or self._due[0]() is not leader:
             self._due = ref(leader), services.seconds()
-        return evolve(found, due_ms=int(1000 * (services.seconds() - self._due[1])))
+
+        # The wait stands still while a backup makes progress.  If that one fails, its time counts after all.
+        waited_until = services.seconds()
+        if self._progress is not None and waited_until < self._progress.until:
+            waited_until = self._progress.began
+        return evolve(found, due_ms=max(0, int(1000 * (waited_until - self._due[1]))))
 
     async def open(self, peer: PeerInfo, request: m.OpenTables) -> m.TablesOpened:
         self._leading().is_backing_up = True
         services = self._services
         lineage, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
+        self._progress = _Progress(services.seconds(), services.seconds() + STALLED_AFTER)
         number, salt = services.keys.current, services.runtime.entropy(16)
         moment = m.TablesMoment(lineage.index, time_ms, services.wall_ms(), number)
         position = lineage.position() if peer.level >= LINEAGE_LEVEL and lineage.has_runs else None
@@ -83,7 +99,13 @@ class BackupRequests:
 
     async def read(self, request: m.ReadTables) -> m.TablesPiece:
         self._leading()
-        return m.TablesPiece(await self._database.look(self._read, request, self._services.seconds()))
+        now = self._services.seconds()
+        piece = await self._database.look(self._read, request, now)
+        if self._progress is not None:
+            began = self._progress.began
+            reading_back = 0.0 if piece else 2 * (now - began)  # the leader sees nothing of that
+            self._progress = _Progress(began, now + STALLED_AFTER + reading_back)
+        return m.TablesPiece(piece)
 
     def _read(self, store: IKeyValueStore, request: m.ReadTables, now: float) -> bytes:
         reading = self._reading
@@ -113,4 +135,5 @@ class BackupRequests:
                     await database.propose(ExpireUpload(file_id, upload.epoch), Changed)
             start = rows[-1][0] + 1
         await database.propose(evolve(request, lost=(await database.read(backups.lost))[:MOST_LOST]), Changed)
+        self._progress = None
         return m.Done()

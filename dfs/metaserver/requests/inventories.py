@@ -7,13 +7,15 @@ record.  Whose turn it is, and what an incomplete inventory forbids, is in dfs.m
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import pairwise
 
 from twisted.internet.task import deferLater
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
-from dfs.metaserver.healing.inventory_diff import compare, is_recorded
+from dfs.metaserver.healing.inventory_diff import compare
 from dfs.metaserver.healing.stale import Stale
 from dfs.metaserver.leader.inventories import FIRST_PLACE, Turn
 from dfs.metaserver.leader.leader import Leader
@@ -28,12 +30,18 @@ from dfs.protocol.messages import (
     InventoryDiffers,
     InventoryTaken,
     ProblemKind,
+    RangeDigest,
 )
 
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
 LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
 REST = 0.25  # seconds after such a range, while the tables have other work
 MOST_RESTING = 18.0  # seconds to which rests may stretch a request, because the node waits for 30
+MIN_SUMMED = 4096  # replicas in a run of ranges that is compared by sums; that reads about a thousand
+
+
+def _count(ranges: Sequence[RangeDigest]) -> int:
+    return sum(each.count for each in ranges)
 
 
 class InventoryRequests:
@@ -47,30 +55,68 @@ class InventoryRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def compare(self, peer: PeerInfo, request: CompareInventory) -> InventoryDiffers:
-        """See CompareInventory: which ranges the node has to list.  Each range is one question, and clients come
-        first.  Raises DFSError."""
+        """See CompareInventory: which ranges the node has to list.  Each range that must be read is one question, and
+        clients come first.  Raises DFSError."""
         leader, turn = self._begin(peer, request)
-        after, began, traffic = request.after, self._services.seconds(), self._database.traffic
-        differing: list[int] = []
-        equal: list[tuple[bytes, bytes]] = []
-        if after == FIRST_PLACE:
+        began = self._services.seconds()
+        traffic = self._database.traffic
+        ranges = request.ranges
+        starts = [request.after, *(told.upto for told in ranges)]
+        if request.after == FIRST_PLACE:
             turn.begin()
-        for at, told in enumerate(request.ranges):
-            fits = after < told.upto and told.count <= MAX_RANGE
-            if fits and await self._database.look(is_recorded, request.node, after, told):
-                equal.append((after, told.upto))
-            else:
-                differing.append(at)
-            former, traffic = traffic, self._database.traffic
-            is_early = self._services.seconds() - began < MOST_RESTING * (at + 1) / len(request.ranges)
-            if traffic != former and told.count >= LARGE_RANGE and is_early:
+
+        equal = await self._equal_by_sums(request.node, starts, ranges)
+        leader.check()
+        for at, told in enumerate(ranges):
+            if at in equal:
+                continue
+            fits = starts[at] < told.upto and told.count <= MAX_RANGE
+            look_began = self._services.seconds()
+            if fits and await self._database.look(self._is_recorded, request.node, starts[at], told):
+                equal.add(at)
+            is_large = told.count >= LARGE_RANGE
+            if is_large:
+                turn.worked += self._services.seconds() - look_began
+
+            has_traffic = traffic != self._database.traffic
+            traffic = self._database.traffic
+            is_early = self._services.seconds() - began < MOST_RESTING * (at + 1) / len(ranges)
+            if has_traffic and is_large and is_early:
                 await deferLater(self._services.runtime.reactor, REST)
             leader.check()
-            after = told.upto
-        for span in equal:
-            turn.cover(*span)
+
+        for at in sorted(equal):
+            turn.cover(starts[at], ranges[at].upto)
         self._end_if_whole(leader, request.node, turn)
-        return InventoryDiffers(tuple(differing))
+        return InventoryDiffers(tuple(at for at in range(len(ranges)) if at not in equal))
+
+    async def _equal_by_sums(self, node: int, starts: Sequence[bytes], ranges: Sequence[RangeDigest]) -> set[int]:
+        """The positions of the ranges that are seen to be equal without reading them.  A run that differs is halved."""
+        equal: set[int] = set()
+        is_ascending = all(start < end for start, end in pairwise(starts))
+        if not is_ascending or _count(ranges) < MIN_SUMMED:
+            return equal
+
+        known = await self._database.look(lambda _: self._services.machine.replica_sums.known_upto(node))
+        runs = [range(sum(told.upto <= known for told in ranges))]
+        while runs:
+            run = runs.pop()
+            told = ranges[run.start : run.stop]
+            if len(run) < 2 or _count(told) < MIN_SUMMED:
+                continue
+            if await self._database.look(self._are_recorded, node, starts[run.start], told):
+                equal.update(run)
+            else:
+                runs += run[: len(run) // 2], run[len(run) // 2 :]
+        return equal
+
+    # The machine has other sums after a snapshot, so these two ask for them on the tables' thread.
+
+    def _is_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
+        return self._services.machine.replica_sums.is_recorded(store, node, after, told)
+
+    def _are_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: Sequence[RangeDigest]) -> bool:
+        return self._services.machine.replica_sums.are_recorded(store, node, after, told)
 
     async def take(self, peer: PeerInfo, page: Inventory) -> InventoryTaken:
         """See Inventory: compare a page, a bounded part of it at a time, and propose the differences.  Raises

@@ -17,7 +17,6 @@ from dfs.protocol import messages as m
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
     LARGE_CHUNKS_LEVEL,
@@ -95,7 +94,7 @@ class PolicyRequests:
         several times, so what the disks hold is a second bound."""
         policy = (await self._database.look(conversions.policy_of, folder)).policy
         scheme = policy.scheme if policy else Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines(leader)))))
-        others = [each.folder for each in await leader.policies(MAX_POLICIES)]
+        others = [each.folder for each in await leader.policies()]
         size = await self._database.look(conversions.size_of, folder, others)
         return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
 
@@ -105,7 +104,7 @@ class PolicyRequests:
             scheme.check()
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, scheme)
-        policies, state = await leader.policies(MAX_POLICIES), leader.conversions
+        policies, state = await leader.policies(), leader.conversions
         walk, head = await leader.kept_walk.look(), await leader.head.look()
         is_walking = bool(state.has_policies and walk and walk.stage is not Stage.RESTING and not walk.is_routine)
         await leader.run("table changes")  # so that files which were just stored or moved are counted

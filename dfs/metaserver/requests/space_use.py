@@ -17,9 +17,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of, disk_path
 from dfs.runtime.locks import Lock
-
-REST = 10
-"""A count is used again for so many times as long as it took, so that counting takes little of the tables' time."""
+from dfs.runtime.rest import rest_after
 
 WORTH = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
@@ -64,7 +62,7 @@ async def _parts_length(leader: Leader, upload_id: int) -> int:
 
 
 class SpaceCount:
-    """Counts on demand, one count at a time."""
+    """Counts on demand, one count at a time.  A count is used again while the job rests."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -76,7 +74,7 @@ class SpaceCount:
         async with self._lock:
             if (began := seconds()) >= self._good_until:
                 self._found = await _count(leader)
-                self._good_until = seconds() + REST * (seconds() - began)
+                self._good_until = seconds() + rest_after(seconds() - began)
         use = _with_other_files(_if_enough(self._found, leader), leader)
         if filled := _full_members(leader):
             return evolve(use, remedy=Remedy.FREE_MEMBER, place="", frees=0, may_be_locked=False, filled=filled)

@@ -29,6 +29,8 @@
     census        all chunks, counted by which losses they survive
     overlay       changes of one run of entries over what the store holds
     recent        records that were lately written or read, for lookups on the reactor
+    touched       the top folders that were lately changed, for the leader's agenda
+    replica_sums  sums of each node's replicas in memory, for inventories
     transaction   typed reading and writing for the rules of dfs.metaserver.apply
     raft_snapshot the whole as a stream, and its replacement
     scrub         the comparison of all records with their hash, while they change

@@ -8,14 +8,17 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState, FolderRecord, Standing
-from dfs.protocol.messages import Backups
+from dfs.protocol.messages import Backups, KeepBackup
 from dfs.protocol.values import FileId
+from dfs.runtime.rest import rest_after
 
 MOST_ROWS = 256
 HOUR_MS = 3_600_000
 HOURLY_LENGTH = 100 << 20
-"""Tables that are n times as long are backed up every n hours, and at least daily."""
+"""Tables that are n times as long are backed up every n hours, and at least daily, unless the backup has to rest."""
 URGENCY = 60
+SLOWEST_READ = 400
+"""Bytes a millisecond: a page for each seek.  If a backup seems to have been slower, the wall clock has jumped."""
 
 _OF_RIGHTS = (schema.USERS.letter, schema.NAMED_POLICIES.letter, schema.GROUPS.letter)
 _SEEN_BY_USERS = frozenset(
@@ -34,16 +37,20 @@ class Changes:
 
     :ivar urgent: the same for users, and for the redundancy of folders.  Restored tables would let a revoked key in,
         and take copies away that were added since.
+    :ivar policies: the same for the redundancy alone.
     """
 
     index: int
     urgent: int = 0
+    policies: int = 0
 
     def note(self, index: int, overlay: Overlay, keys: dict[bytes, bytes | None]) -> None:
         """A batch that ends at ``index`` has changed these keys."""
         for key in keys:
             letter = key[:1]
-            if letter in _OF_RIGHTS or (letter == schema.FOLDERS.letter and _has_new_policy(overlay, key)):
+            if letter == schema.FOLDERS.letter and _has_new_policy(overlay, key):
+                self.index = self.urgent = self.policies = index
+            elif letter in _OF_RIGHTS:
                 self.index = self.urgent = index
             elif self.index != index and (letter in _SEEN_BY_USERS or _is_change(overlay, key)):
                 self.index = index
@@ -92,6 +99,11 @@ def newest_index(store: IKeyValueStore) -> int:
     return checked[-1].moment.index if checked else 0
 
 
+def _took_ms(backup: KeepBackup, file: FileRecord) -> int:
+    """How long a backup read the tables: its file was committed at the end of that."""
+    return max(0, min(file.created_ms - backup.moment.wall_ms, backup.length // SLOWEST_READ))
+
+
 def describe(
     store: IKeyValueStore,
     changes: Changes,
@@ -102,7 +114,8 @@ def describe(
 ) -> Backups:
     """The first backup is due once the cluster holds a chunk, and has run for an hour or was rebuilt.  One is
     also due within a minute if another was lost, since that ends the lost one, or if the log has grown long.  A log
-    that does not reach back to the newest backup counts as a change.
+    that does not reach back to the newest backup counts as a change.  Only the replacement of a backup that is lost,
+    or whose key is, does not wait for the rest that a routine job owes.
 
     :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
     :param time_ms: cluster time, if it is later than that of the tables.
@@ -120,9 +133,13 @@ def describe(
         return Backups(count, None, 0, False, stale > 0 or (is_time and (has_files or outrun > 0)), has_files)
     newest = checked[-1]
     moment = newest.moment
-    is_urgent = changes.urgent > moment.index or moment.key_number != key_number or bool(lost(store))
+    must_replace = moment.key_number != key_number or bool(lost(store))
+    is_urgent = changes.urgent > moment.index or must_replace
     is_current = changes.index <= moment.index and not is_urgent
     is_urgent |= moment.index <= stale
     interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENCY if is_urgent else 1)
+    if not must_replace:
+        took_ms = _took_ms(newest, files[newest.file_id])
+        interval = max(interval, took_ms + rest_after(took_ms))
     is_due = (not is_current or moment.index <= max(reach)) and time_ms - moment.time_ms >= interval
     return Backups(count, max(0, wall_ms - moment.wall_ms), files[newest.file_id].size, is_current, is_due, has_files)

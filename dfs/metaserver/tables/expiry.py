@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from itertools import islice
 from os.path import commonprefix
 
-from attrs import define, field, frozen
+from attrs import define, field
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import clock, history, queries, schema
-from dfs.metaserver.tables.records import NEVER, ExpiryRecord, FileRecord
+from dfs.metaserver.tables.records import NEVER, FileRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Expiry, ExpiryRule
@@ -54,39 +54,28 @@ def rest_ms(rules: Sequence[ExpiryRule]) -> int:
 # ---- what is due
 
 
-@frozen
-class Agenda:
-    """What the leader has to do for expiry.
+def folder_due_ms(store: IKeyValueStore, folder: str) -> int:
+    """The cluster time at which a folder's rules need the leader, apart from the names that are due; or NEVER.
 
-    :ivar unscheduled: the folders whose names have not all got their due times yet.
-    :ivar folders: those whose multipart uploads need a look at their ``due_ms``.
-    :ivar names_ms: when the next name is due.
+    That is at once while some names have no due time, and now and then while a rule covers a multipart upload.
     """
-
-    unscheduled: tuple[str, ...]
-    folders: tuple[tuple[str, ExpiryRecord], ...]
-    names_ms: int | None
-
-    @property
-    def due_ms(self) -> int | None:
-        """The cluster time at which there is something to do next."""
-        times = [0 for _ in self.unscheduled] + [record.due_ms for _, record in self.folders]
-        return min(times if self.names_ms is None else [*times, self.names_ms], default=None)
+    record = schema.EXPIRY.get(store, folder)
+    if record is None:
+        return NEVER
+    if record.scheduled != schema.ALL_COUNTED:
+        return 0
+    return record.due_ms if has_uploads(store, record.expiry) else NEVER
 
 
-def agenda(store: IKeyValueStore) -> Agenda:
-    """The expiry work that is pending.  It reads the record of each folder that has rules, and no file."""
-    unscheduled, folders, start = [], [], ""
-    while page := schema.EXPIRY.page(store, queries.MAX_PAGE, start=(start,)):
-        for folder, record in page:
-            if record.scheduled != schema.ALL_COUNTED:
-                unscheduled.append(folder)
-            prefixes = (rule.prefix for rule in record.expiry.rules if rule.enabled and rule.uploads_after_ms)
-            if any(schema.OPEN_MULTIPARTS.scan(store, 1, prefix) for prefix in prefixes):
-                folders.append((folder, record))
-        start = page[-1][0] + "\0"
-    names_ms = next((schema.DUE_NAMES.parse(key)[0] for key, _ in schema.DUE_NAMES.scan(store, 1)), None)
-    return Agenda(tuple(unscheduled), tuple(folders), names_ms)
+def has_uploads(store: IKeyValueStore, expiry: Expiry) -> bool:
+    """Whether one of these rules may end a multipart upload that is open now."""
+    prefixes = (rule.prefix for rule in expiry.rules if rule.enabled and rule.uploads_after_ms)
+    return any(schema.OPEN_MULTIPARTS.scan(store, 1, prefix) for prefix in prefixes)
+
+
+def next_name_ms(store: IKeyValueStore) -> int:
+    """The cluster time at which the next name is due, or NEVER."""
+    return next((schema.DUE_NAMES.parse(key)[0] for key, _ in schema.DUE_NAMES.scan(store, 1)), NEVER)
 
 
 def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:

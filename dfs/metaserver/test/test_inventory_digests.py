@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.healing.inventory_diff import is_recorded
+from dfs.kv.interfaces import Batch
+from dfs.metaserver.database import Database
 from dfs.metaserver.leader.inventories import FIRST_PLACE
 from dfs.metaserver.requests import inventories
 from dfs.metaserver.requests.inventories import LARGE_RANGE, REST
+from dfs.metaserver.tables import replica_sums
 from dfs.metaserver.tables.queries import replicas_page
-from dfs.metaserver.tables.schema import LAST_PLACE, place
+from dfs.metaserver.tables.records import ReplicaRecord
+from dfs.metaserver.tables.schema import LAST_PLACE, REPLICAS, place
 from dfs.metaserver.test.cluster import Cluster
+from dfs.metaserver.test.counting import Counting
 from dfs.protocol import messages as m
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.errors import Forbidden
@@ -107,13 +112,37 @@ class CompareTests(SynchronousTestCase):
         look = database.look
 
         async def slowly(question: Callable[..., Any], *arguments: Any, by_key: bool = False) -> Any:
-            if question is is_recorded:
+            if question.__name__ == "_is_recorded":
                 self.cluster.asking(self.cluster.leader(), m.GetFile("a", None))
                 await deferLater(clock, 0.4)
             return await look(question, *arguments, by_key=by_key)
 
         self.patch(database, "look", slowly)
         self.assertLess(self.seconds_for(64, LARGE_RANGE), 27.0)
+
+    def test_agreeing_reads_little(self) -> None:
+        """The second inventory reads a few blocks of the table, although the node cuts its ranges elsewhere.  A
+        difference is still found, in its range."""
+        assert self.term is not None
+        self.patch(inventories, "MIN_SUMMED", 32)
+        self.patch(replica_sums, "BLOCK", 8)
+        machine, rows = self.term.services.machine, Counter[bytes]()
+        encode = REPLICAS.codec.encode
+        added = {REPLICAS.key(self.node, each, 0): encode(ReplicaRecord(each, 1)) for each in range(1, 505)}
+        machine.store.apply(Batch(added))
+        self.patch(Database, "_ask", lambda _, question, more: question(Counting(machine.store, rows), *more))
+        held = self.recorded()
+
+        def differing(told: list[Replica], first_cut: int) -> tuple[int, ...]:
+            rows.clear()
+            return self.compare(FIRST_PLACE, self.ranges(told, [place(at, 0) for at in range(first_cut, 505, 8)]))
+
+        self.assertEqual(differing(held, 8), ())
+        self.assertGreaterEqual(rows[REPLICAS.letter], len(held))
+        self.assertEqual(differing(held, 5), ())
+        self.assertLess(rows[REPLICAS.letter], 30)
+        self.assertEqual(differing(held[:99] + held[100:], 5), (12,))
+        self.assertLess(rows[REPLICAS.letter], len(held) // 4)
 
     def test_every_difference_is_seen(self) -> None:
         """S06: a replica more, one less, and one of another number differ, in their range only."""

@@ -13,7 +13,7 @@ from dfs.metaserver.background import sweep, walk
 from dfs.metaserver.database import Database
 from dfs.metaserver.healing import scans
 from dfs.metaserver.tables import conversions, expiry, queries, schema
-from dfs.metaserver.tables.records import Stage, Walker
+from dfs.metaserver.tables.records import NEVER, Stage, Walker
 from dfs.metaserver.test.cluster import Cluster
 from dfs.metaserver.test.counting import Counting
 from dfs.protocol import messages as m
@@ -214,7 +214,7 @@ class SweepTests(WalkCase):
 class ExpiryTests(WalkCase):
     def set_rule(self, prefix, after_ms=0, **more):
         self.do(m.SetExpiry, "big/", m.Expiry((m.ExpiryRule(prefix, after_ms, **more),)), None)
-        self.until(lambda: not expiry.agenda(self.tables).unscheduled)
+        self.until(lambda: expiry.folder_due_ms(self.tables, "big/") > 0)
 
     def test_only_due_names_are_read(self):
         """Files from before the rule and later ones expire in time, over an election, and no other name is read."""
@@ -240,12 +240,12 @@ class ExpiryTests(WalkCase):
         self.fill_many()
         self.fill_many()
         self.set_rule("big/", older_after_ms=NO_AGE_MS, keep_older=4)
-        self.until(lambda: expiry.agenda(self.tables).due_ms is None)
+        self.until(lambda: expiry.next_name_ms(self.tables) == NEVER)
         for _ in range(7):
             self.fill("big/007")
         newest = schema.VERSIONS.page(self.tables, 4, "big/007\0")
         self.elect()
-        self.until(lambda: expiry.agenda(self.tables).due_ms is None)
+        self.until(lambda: expiry.next_name_ms(self.tables) == NEVER)
         self.assertEqual(schema.VERSIONS.page(self.tables, 10, "big/007\0"), newest)
         self.assertEqual(len(schema.VERSIONS.scan(self.tables, 1000)), MANY + 3)
         self.assertLess(self.read(), MANY)

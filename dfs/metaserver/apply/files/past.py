@@ -131,6 +131,14 @@ def window_start(state: Transaction, record: FolderRecord) -> int:
     return max(record.dropped_before, (state.head.time_ms - window_ms) * 1000)
 
 
+def leaves_window_ms(record: FolderRecord, stamp: int) -> int:
+    """The first cluster time at which :func:`window_start` is not below this stamp."""
+    window_ms = record.settings.history.window_ms
+    if not window_ms or stamp <= record.dropped_before:
+        return 0
+    return -(-stamp // 1000) + window_ms
+
+
 def note_gap(state: Transaction, name: str, until: int) -> None:
     """Moments before ``until`` are not exact any more."""
     folder = top_folder(name)

@@ -22,7 +22,7 @@ from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.files import past, quota, subscriptions
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import RemovalRecord
+from dfs.metaserver.tables.records import NEVER, RemovalRecord
 from dfs.metaserver.tables.schema import EXPIRY, NAMED_POLICIES, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
@@ -227,16 +227,34 @@ def _keep_for_undo(state: Transaction, ended: RemovalRecord) -> None:
 
 def _can_be_undone(state: Transaction, folder: str, stamp: int) -> bool:
     """Whether the trash, the window, a snapshot or versions may still hold files from before this stamp."""
-    record, keep_ms = state.folder(folder), state.head.keep_ms
+    keep_ms = state.head.keep_ms
+    is_in_trash = keep_ms > 0 and stamp // 1000 + keep_ms >= state.head.time_ms
+    return is_in_trash or stamp > past.window_start(state, state.folder(folder)) or _is_held(state, folder, stamp)
+
+
+def _is_held(state: Transaction, folder: str, stamp: int) -> bool:
+    """Whether a snapshot or versions may hold files from before this stamp.  Time alone does not end that."""
+    record = state.folder(folder)
     if record.is_removed or (state.has_level(6) and quota.has_versions(state, folder)):
         return True
-    is_in_trash = keep_ms > 0 and stamp // 1000 + keep_ms >= state.head.time_ms
-    return is_in_trash or stamp > past.window_start(state, record) or any(each < stamp for each in record.snapshots[:1])
+    return any(each < stamp for each in record.snapshots[:1])
 
 
 def outdated_removals(state: Transaction, folder: str) -> list[int]:
     """The stamps of a folder's removals that can no longer be undone."""
     return [stamp for stamp in _removals(state, folder) if not _can_be_undone(state, folder, stamp)]
+
+
+def removals_due_ms(state: Transaction, folder: str) -> int:
+    """The first cluster time at which a removal of the folder is outdated, or NEVER."""
+    record = state.folder(folder)
+    keep_ms = state.head.keep_ms
+    times = [NEVER]
+    for stamp in _removals(state, folder):
+        if not _is_held(state, folder, stamp):
+            leaves_trash_ms = stamp // 1000 + keep_ms + 1 if keep_ms else 0
+            times.append(max(leaves_trash_ms, past.leaves_window_ms(record, stamp)))
+    return min(times)
 
 
 def restore(state: Transaction, command: RestoreSettings) -> Done:

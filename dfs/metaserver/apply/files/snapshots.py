@@ -194,14 +194,19 @@ def _is_scheduled(state: Transaction, record: FolderRecord) -> bool:
     return bool(record.settings.history.schedules) and record.schedule_ms <= state.head.time_ms
 
 
-def is_due(state: Transaction, folder: str) -> bool:
-    """Whether TendHistory has anything to do."""
+def due_ms(state: Transaction, folder: str) -> int:
+    """The cluster time from which TendHistory has anything to do, unless the folder changes before; or NEVER."""
     record = state.folder(folder)
-    has_window = bool(record.settings.history.window_ms)
-    if record.dropped or _is_scheduled(state, record) or (record.dropped_before and not has_window):
-        return True
-    is_window_due = has_window and _outside_window(state, folder, 1)
-    return bool(is_window_due or feed.outdated(state, folder, 1) or settings.outdated_removals(state, folder))
+    history = record.settings.history
+    if record.dropped or (record.dropped_before and not history.window_ms):
+        return 0
+
+    times = [feed.due_ms(state, folder), settings.removals_due_ms(state, folder)]
+    if history.schedules:
+        times.append(record.schedule_ms)
+    if history.window_ms:
+        times += [past.leaves_window_ms(record, until) for _, until, _ in state.keys(IN_WINDOW, 1, folder + "\0")]
+    return min(times)
 
 
 def tend(state: Transaction, command: TendHistory) -> Changed:

@@ -28,8 +28,10 @@ class BackupTests(SynchronousTestCase):
         store.apply(Batch({schema.HEAD.letter: schema.HEAD.codec.encode(head)}))
         return backups.describe(store, Changes(changed), 0, key_number, reach=reach).is_due
 
-    def back_up(self, length: int) -> None:
+    def back_up(self, length: int, took_ms: int = 0) -> None:
         file_id = self.bench.store_file(f"backup of {length}").file_id
+        file = evolve(schema.FILES.get(self.bench.machine.store, file_id), created_ms=took_ms)
+        self.bench.machine.store.apply(Batch({schema.FILES.key(file_id): schema.FILES.codec.encode(file)}))
         row = BackupRecord(KeepBackup(file_id, TablesMoment(100, 0, 0, 0), length))
         self.bench.machine.store.apply(Batch({schema.BACKUPS.key(file_id): schema.BACKUPS.codec.encode(row)}))
 
@@ -46,6 +48,17 @@ class BackupTests(SynchronousTestCase):
         self.assertFalse(self.is_due(1000 * HOUR_MS, 100))
         self.back_up(5 * HOURLY_LENGTH)
         self.assertEqual([self.is_due(4 * HOUR_MS, 101), self.is_due(5 * HOUR_MS, 101)], [False, True])
+
+    def test_rest(self) -> None:
+        """A backup that took three hours is followed by sixty of rest, unless its key is about to be retired."""
+        self.back_up(100 * HOURLY_LENGTH, took_ms=3 * HOUR_MS)
+        self.assertEqual([self.is_due(63 * HOUR_MS - 1, 101), self.is_due(63 * HOUR_MS, 101)], [False, True])
+        self.assertTrue(self.is_due(HOUR_MS, key_number=1))
+
+    def test_clock_that_jumped(self) -> None:
+        """A small backup during which the wall clock went on by a year does not put the next one off."""
+        self.back_up(1000, took_ms=9000 * HOUR_MS)
+        self.assertTrue(self.is_due(HOUR_MS, 101))
 
     def test_log(self) -> None:
         """A long log makes a backup due within a minute, and one that does not reach back to it within an hour."""

@@ -10,6 +10,7 @@ from dfs.metaserver.apply import table
 from dfs.metaserver.apply.files import feed, snapshots
 from dfs.metaserver.apply.test.test_folders import DAY, FolderCase
 from dfs.metaserver.tables import expiry, folders, history, queries, schema
+from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.test.bench import CHUNK
 from dfs.metaserver.test.test_any_command import Strange
@@ -56,7 +57,7 @@ class PastCase(FolderCase):
         """All that a leader would do."""
         due = [at for at, file in queries.next_in_trash(self.tables, 256)]
         self.bench.do(c.PurgeTrash(tuple(due), False))
-        while snapshots.is_due(Transaction.for_reading(self.tables), "a/"):
+        while snapshots.due_ms(Transaction.for_reading(self.tables), "a/") <= self.bench.machine.head.time_ms:
             self.bench.do(c.TendHistory("a/"))
         for extents in queries.ended_lists(self.tables, 1000):
             self.bench.do(c.EndExtents(extents))
@@ -81,6 +82,19 @@ class PastCase(FolderCase):
 
 class ModelTests(PastCase):
     NAMES = ("a/1", "a/2", "a/d/1", "a/d/2", "a/e/1", "b/1")
+
+    def check_due_time(self, before_ms):
+        """TendHistory has work at the folder's due time, and none earlier.  That time changes only with a touch."""
+        due_ms = snapshots.due_ms(Transaction.for_reading(self.tables), "a/")
+        touched = self.bench.machine.touched.take()
+        if touched == set() and before_ms[1] == self.bench.machine.head.keep_ms:
+            self.assertEqual(due_ms, before_ms[0])
+        for time_ms in {max(self.bench.machine.head.time_ms, min(each, 1 << 50)) for each in (due_ms - 1, due_ms)}:
+            overlay = Overlay(self.tables)
+            state = Transaction(overlay, evolve(self.bench.machine.head, time_ms=time_ms))
+            snapshots.tend(state, c.TendHistory("a/"))
+            self.assertEqual(bool(overlay.batch().changes), due_ms <= time_ms)
+        return due_ms, self.bench.machine.head.keep_ms
 
     def change(self, random):
         name, other = random.choice(self.NAMES), random.choice(self.NAMES)
@@ -111,11 +125,13 @@ class ModelTests(PastCase):
         random, self.seen, compared = Random(seed), {}, 0
         self.configure(feed=True)
         began = self.now()
+        due = None, None
         for step in range(250):
             if modes and not step % 25:
                 self.do(m.SetVersioning, "a/", random.choice(modes))
             with contextlib.suppress(errors.DFSError):
                 self.change(random)
+            due = self.check_due_time(due)
             self.seen[self.now()] = self.listing(), self.listing(None, "/")
             pinned = [each.stamp for each in history.list_snapshots(self.tables, "a/").snapshots]
             floor = history.floor_of(history.getter(self.tables), "a/", self.bench.machine.head)

@@ -11,7 +11,7 @@ from dfs.metaserver.apply.test import test_past
 from dfs.metaserver.apply.test.test_past import GOVERNANCE, WALL, PastCase
 from dfs.metaserver.tables import conversions, expiry, schema, walks
 from dfs.metaserver.tables.clock import DAY_MS
-from dfs.metaserver.tables.records import Check, Stage, Walker
+from dfs.metaserver.tables.records import NEVER, Check, Stage, Walker
 from dfs.protocol import errors
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import Policy, Scheme
@@ -141,5 +141,5 @@ class DueTests(WalksCase):
             self.do(m.SetLock, "a/1", version, m.Retention(GOVERNANCE, WALL + DAY_MS), is_held, False)
             self.wait(2)
             self.bench.do(self.look())
-            names_ms = expiry.agenda(self.tables).names_ms
-            self.assertTrue(names_ms is None if is_held else names_ms >= DAY_MS, names_ms)
+            names_ms = expiry.next_name_ms(self.tables)
+            self.assertTrue(names_ms == NEVER if is_held else DAY_MS <= names_ms < NEVER, names_ms)

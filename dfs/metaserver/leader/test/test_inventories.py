@@ -46,6 +46,17 @@ class AskTests(TurnsCase):
             self.now += EVERY
             self.assertFalse(self.turns.ask(1, self.now, number))
 
+    def test_rest(self) -> None:
+        """After an hour of reading for one of three nodes, it rests for sixty.  A new process does not wait."""
+        for node in (1, 2):
+            self.turns.turn(node, self.now).worked = 3600.0
+            self.send(node)
+        self.now += 60 * 3600.0 - 1
+        self.turns.registered(2, is_new_process=True)
+        self.assertEqual([self.ask(1), self.ask(2)], [False, True])
+        self.now += 1
+        self.assertTrue(self.ask(1))
+
     def test_now_and_then(self) -> None:
         """A node whose inventory is whole may delete, and is asked again much later."""
         self.assertTrue(self.turns.may_delete(1))

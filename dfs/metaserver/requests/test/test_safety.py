@@ -14,6 +14,7 @@ from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.survivor import EPOCH
+from dfs.runtime import rest
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 
@@ -118,7 +119,7 @@ class CensusTests(SafetyCase):
     def test_counts_rest(self):
         """However often clients ask while files change, counting takes a small share of the time."""
         self.slow_pages(0.1)
-        self.patch(taker, "CREDIT", 10.0)
+        self.patch(rest, "CREDIT", 20.0)
         for number in range(10):
             self.store(f"box/{number}")
         fresh = 0
@@ -199,8 +200,9 @@ class CensusTests(SafetyCase):
 
     def test_pause_earns_no_rest(self):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
-        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5), ("CREDIT", 0.0)):
+        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
+        self.patch(rest, "CREDIT", 0.0)
         self.patch(census, "PAGE", 1)
         for number in range(8):
             self.do(self.fs.upload(bytes(1000), f"box/{number}"))

@@ -1,0 +1,146 @@
+"""Which top folder needs upkeep next, so that no timer has to look at all of them.
+
+A leader reads the due times of all folders once.  From then on it reads only those of the folders that a log entry has
+touched (dfs.metaserver.tables.touched).  A folder in which nothing will fall due takes neither time nor memory.
+
+The times are not in the tables, as those of names are: a walk over the folders takes seconds, not hours.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from heapq import nsmallest
+
+from attrs import evolve, frozen
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.files import snapshots
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import expiry, schema
+from dfs.metaserver.tables.records import NEVER
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.runtime.locks import Lock
+
+FOLDERS_AT_ONCE = 32  # of one look at the tables
+MAX_FOLDERS = 100_000  # whose due times are kept
+
+_WITH_UPKEEP = schema.FOLDERS, schema.REMOVALS, schema.EXPIRY
+"""Nothing falls due in a folder that has a row in none of these."""
+
+
+class DueTimes:
+    """The cluster times at which folders are due for one job.  Pure.
+
+    :ivar horizon_ms: the folders that are due from then on may be missing, because there were too many.
+    """
+
+    def __init__(self) -> None:
+        self.horizon_ms = NEVER
+        self._times: dict[str, int] = {}
+        self._earliest_ms = NEVER  # no folder is due before
+
+    def set(self, folder: str, due_ms: int) -> None:
+        """:param due_ms: NEVER takes the folder out."""
+        if due_ms >= NEVER:
+            self._times.pop(folder, None)
+            return
+        self._times[folder] = due_ms
+        self._earliest_ms = min(self._earliest_ms, due_ms)
+        if len(self._times) > MAX_FOLDERS:
+            kept = nsmallest(MAX_FOLDERS // 2, self._times.items(), key=lambda each: each[1])
+            self._times = dict(kept)
+            self.horizon_ms = min(self.horizon_ms, kept[-1][1])
+
+    def due(self, now_ms: int) -> list[str]:
+        """The folders whose time has come.  Each stays due until it is set again."""
+        if now_ms < self._earliest_ms:
+            return []
+        self._earliest_ms = min(self._times.values(), default=NEVER)
+        return [folder for folder, due_ms in self._times.items() if due_ms <= now_ms]
+
+
+@frozen
+class _Due:
+    folder: str
+    history_ms: int
+    expiry_ms: int
+
+
+class Agenda:
+    """The due times of the top folders, during one leadership."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._history = DueTimes()
+        self._expiry = DueTimes()
+        self._lock = Lock()
+        self._as_of = -1  # the log entry up to which all changes are known
+        self._keep_ms: int | None = None  # the trash time with which the times were read; None: they must be read anew
+
+    async def due_for_history(self) -> list[str]:
+        """The folders for which TendHistory has work.  Raises RaftError."""
+        await self._refresh()
+        return self._history.due(self._services.clock.now_ms())
+
+    async def due_for_expiry(self) -> list[str]:
+        """The folders whose names lack due times, or whose multipart uploads need a look.  Raises RaftError."""
+        await self._refresh()
+        return self._expiry.due(self._services.clock.now_ms())
+
+    async def _refresh(self) -> None:
+        services = self._services
+        async with self._lock:
+            applied = services.database.applied
+            is_past_horizon = services.clock.now_ms() >= min(self._history.horizon_ms, self._expiry.horizon_ms)
+            if applied == self._as_of and self._keep_ms is not None and not is_past_horizon:
+                return
+
+            former_keep_ms = self._keep_ms
+            self._keep_ms = None  # if this fails, the touched folders are forgotten
+            touched, keep_ms = await services.database.look(self._take_touched)
+            if touched is None or keep_ms != former_keep_ms or is_past_horizon:
+                await self._read_all()
+            else:
+                await self._read(sorted(touched))
+            self._keep_ms = keep_ms
+            self._as_of = applied
+
+    def _take_touched(self, _: IKeyValueStore) -> tuple[set[str] | None, int]:
+        machine = self._services.machine
+        return machine.touched.take(), machine.head.keep_ms
+
+    async def _read_all(self) -> None:
+        self._history = DueTimes()
+        self._expiry = DueTimes()
+        after = ""
+        while folders := await self._services.database.look(_folders_after, after):
+            await self._read(folders)
+            after = folders[-1]
+
+    async def _read(self, folders: Sequence[str]) -> None:
+        services = self._services
+        for first in range(0, len(folders), FOLDERS_AT_ONCE):
+            page = folders[first : first + FOLDERS_AT_ONCE]
+            for due in await services.database.look(_due_times, page, services.clock.now_ms()):
+                self._history.set(due.folder, due.history_ms)
+                self._expiry.set(due.folder, due.expiry_ms)
+
+
+def _folders_after(store: IKeyValueStore, after: str) -> list[str]:
+    """The next top folders in which something may fall due, in order."""
+    pages = []
+    for table in _WITH_UPKEEP:
+        pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
+        pages.append([table.parse(key)[0] for key, _ in pairs])
+    folders = sorted({folder for page in pages for folder in page})
+
+    # Behind the end of a full page, its table may have folders that were not read.
+    ends = [page[-1] for page in pages if len(page) == FOLDERS_AT_ONCE]
+    return [folder for folder in folders if not ends or folder <= min(ends)]
+
+
+def _due_times(store: IKeyValueStore, folders: Iterable[str], now_ms: int) -> list[_Due]:
+    state = Transaction.for_reading(store)
+    state.head = evolve(state.head, time_ms=now_ms)
+    top_folders = filter(None, folders)  # "" has the defaults, and no past
+    return [_Due(each, snapshots.due_ms(state, each), expiry.folder_due_ms(store, each)) for each in top_folders]

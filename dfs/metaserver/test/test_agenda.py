@@ -1,0 +1,77 @@
+"""The leader's timers read the folders that have changed or are due, and no others."""
+
+from __future__ import annotations
+
+from dfs.metaserver.leader import agenda
+from dfs.metaserver.tables import schema, touched
+from dfs.metaserver.test.test_walks import WalkCase
+from dfs.protocol import messages as m
+from dfs.protocol.messages.folders import Schedule
+
+FOLDERS = 12
+OF_FOLDERS = (schema.FOLDERS, schema.EXPIRY, schema.REMOVALS, schema.IN_WINDOW, schema.OPEN_MULTIPARTS)
+
+
+class AgendaTests(WalkCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(agenda, "FOLDERS_AT_ONCE", 2)
+
+    def set_history(self, folder, **settings):
+        self.do(m.SetHistory, folder, m.HistorySettings(**settings), m.HistorySettings())
+
+    def rows_of_a_busy_while(self):
+        """What is read of the folders while one changes, and `dfs serve` asks what it asks in each round."""
+        self.run_for(11.0)
+        self.rows.clear()
+        for _ in range(2):
+            self.fill("busy/file")
+            self.cluster.done(m.GetCoding(), m.Coding)
+            self.run_for(10.0)
+        return self.read(OF_FOLDERS)
+
+    def test_idle_folders_are_not_read(self):
+        """Folders with a window, a feed and a rule of expiry add no read to the rounds."""
+        self.set_history("busy/", window_ms=10**9)
+        without = self.rows_of_a_busy_while()
+        for folder in (f"idle-{number}/" for number in range(FOLDERS)):
+            self.set_history(folder, window_ms=10**9, feed=True)
+            self.do(m.SetExpiry, folder, m.Expiry((m.ExpiryRule(folder, 10**10, uploads_after_ms=1000),)), None)
+        self.assertLess(self.rows_of_a_busy_while(), without + FOLDERS)
+
+    def test_new_policy_is_seen_at_once(self):
+        for word in ("2", "3"):
+            self.set_policy("a/", word)
+            (found,) = self.cluster.done(m.GetCoding(), m.Coding).policies
+            self.assertEqual(str(found.policy.scheme.pieces), word)
+
+    def schedule_snapshots(self):
+        """Returns a function that tells whether all folders have got a snapshot after the first."""
+        folders = [f"f-{number}/" for number in range(5)]
+        for folder in folders:
+            self.set_history(folder, schedules=(Schedule(15_000, 5),))
+        return lambda: all(len(schema.FOLDERS.get(self.tables, each).snapshots) > 1 for each in folders)
+
+    def test_next_leader_finds_what_is_due(self):
+        have_snapshots = self.schedule_snapshots()
+        self.elect()
+        self.until(have_snapshots, 30.0)
+
+    def test_more_than_is_kept(self):
+        """No folder is forgotten when more have changed than are remembered."""
+        self.patch(touched, "MAX_TOUCHED", 0)
+        self.until(self.schedule_snapshots(), 30.0)
+
+    def test_beyond_the_horizon(self):
+        """Nor when more have a due time than are kept."""
+        self.patch(agenda, "MAX_FOLDERS", 2)
+        self.until(self.schedule_snapshots(), 30.0)
+
+    def test_file_that_enters_the_window(self):
+        """A folder in which nothing was due gets a due time when a file of it is replaced."""
+        self.set_history("a/", window_ms=12_000)
+        self.run_for(6.0)
+        self.fill("a/file")
+        self.fill("a/file")
+        self.assertTrue(schema.IN_WINDOW.scan(self.tables, 1))
+        self.until(lambda: not schema.IN_WINDOW.scan(self.tables, 1), 20.0)
