@@ -17,6 +17,7 @@ from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.disk.errors import NotFound
+from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, have_parted
 from dfs.protocol.messages import EndForks, LineageReport, Status
 from dfs.raft.errors import StorageCorrupt
@@ -144,15 +145,29 @@ async def _make_member(
         if view.applied > (whole[0].end.index if whole else 0):
             raise _knows_more(view)
 
-    present = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in current)
+    # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
+    forked = _forked(whole)
+    given_up = (each for each in current if each.name not in forked)
+    evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
     bases = Bases(
-        current=[_base_of(each, served) for each in whole],
+        current=[_base_of(each, served, each.name in forked) for each in whole],
         others=sorted([*of_other_branches, *set_aside], key=_last_change, reverse=True),
         served=served,
-        ending=EndForks(tuple(filter(None, present))),
+        ending=EndForks(tuple(filter(None, evidence))),
     )
     with_log = None if whole else _with_log(machine, current, others)
     return await new_member.make(machine, runtime, log, bases, with_log)
+
+
+def _forked(members: list[Survivor]) -> set[str]:
+    """The names of the members whose history has forked from that of another one."""
+    lineages = {each.name: each.lineage for each in members if each.lineage is not None}
+    return {name for name, own in lineages.items() if any(_have_forked(own, other) for other in lineages.values())}
+
+
+def _have_forked(one: MemberLineage, other: MemberLineage) -> bool:
+    """Whether each has changes that the other lacks.  Logs that differ only in their uncommitted ends are Raft's."""
+    return have_parted(one.committed, other.committed) and compare(one.logged, other.logged) is Order.FORKED
 
 
 def _set_aside(machine: Machine) -> list[Base]:
@@ -194,12 +209,13 @@ def _knows_more(view: Status) -> CommandFailed:
     return CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
 
 
-def _base_of(survivor: Survivor, served: Lineage) -> Base:
+def _base_of(survivor: Survivor, served: Lineage, is_forked: bool) -> Base:
     base = new_member.base_at(survivor.disk)
     voters = survivor.end.configuration.voters
     lost = tuple(disk_of(each) for each in voters if disk_of(each) != disk_of(survivor.name))
     is_old = base.lineage is not None and lacks(base.lineage, served)
-    return evolve(base, lost=lost, has_every_change=survivor.name in voters and len(voters) <= 2 and not is_old)
+    is_needed_for_a_commit = survivor.name in voters and len(voters) <= 2
+    return evolve(base, lost=lost, has_every_change=is_needed_for_a_commit and not (is_old or is_forked))
 
 
 def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:

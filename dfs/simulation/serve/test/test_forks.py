@@ -82,6 +82,24 @@ class PutBackTests(ForkCase):
         self.finish()
         self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
 
+    def test_recovery_among_forked_members(self):
+        """A plain `--recover` takes one of two members that each have changes of their own.  The fork stays open."""
+        nas = self.machine(2)
+        before = self.owner.take_image()
+        name = self.renamed(nas)
+        after = self.owner.take_image()
+        self.put_back(before, nas, ONE, TWO)
+        self.store()
+        self.put_back(after, nas, ONE, with_memory=False)
+        self.do(self.owner.recover(nas))
+        self.wait()
+        self.assertEqual((len(self.forks()), name in self.names()), (1, False))
+        self.assertNotIn("has every change", "".join(nas.log))
+
+        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.wait()
+        self.assertEqual((self.forks(), self.names()), ([], [name, "files/01"]))
+
     def test_choice_is_changed(self):
         """Each time the side that is chosen keeps its names, and gets the files of the other (S85)."""
         nas, files = self.two_of_three_put_back(), ["files/01", "files/02"]
