@@ -12,7 +12,7 @@ from dfs.metaserver.damaged_tables import note_damage
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
-from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
@@ -31,7 +31,7 @@ def _mounted(machine: ServedMachine) -> list[str]:
     return [path for path in machine.drives if machine.is_mounted(path)]
 
 
-async def _sound_health(owner: Owner) -> Health | None:
+async def sound_health(owner: Owner) -> Health | None:
     """None unless all is mounted and running, and the cluster has no problem."""
     if owner.switch.has_cuts or owner.stand_ins:
         return None
@@ -43,7 +43,7 @@ async def _sound_health(owner: Owner) -> Health | None:
 
 async def _may_lose_a_disk(owner: Owner) -> bool:
     """The cluster is sound, and says that files and names survive one more loss."""
-    survives = health.survives if (health := await _sound_health(owner)) else None
+    survives = health.survives if (health := await sound_health(owner)) else None
     return survives is not None and survives.total.disks > 0
 
 
@@ -125,7 +125,7 @@ async def file_rots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
 async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Those of all members, after a backup and a later change.  They must heal without the owner, also over a power
     cut.  It happens once in a run, and the logs stay short from then on."""
-    if any(each.launcher.member_config is ShortLogConfig for each in owner.machines) or not await _sound_health(owner):
+    if any(each.launcher.member_config is ShortLogConfig for each in owner.machines) or not await sound_health(owner):
         return
     for _, _, drive in owner.drives():
         drive.files.crash_at(None)
@@ -143,12 +143,7 @@ async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> N
         each.kill()
     with owner.ledger.event("the tables are lost"):
         for _, _, drive in owner.drives():
-            if not drive.files.exists(f"{ROOT}/{METADATA}/tables"):
-                continue
-            if dice.chance(0.7):
-                note_damage(drive.files, f"{ROOT}/{METADATA}", "a page fails its check")
-            else:
-                drive.files.remove_tree(f"{ROOT}/{METADATA}/tables")
+            _damage_tables(drive, dice)
     for each in owner.machines:
         each.start()
 
@@ -158,6 +153,27 @@ async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> N
         machine.start()
     await owner.until(lambda: all(each.is_announced for each in owner.machines), HEALING)
     assert await owner.health(), "the tables were not made anew"
+
+
+async def member_loses_its_tables(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """One member does, whatever else is amiss.  Its log stays."""
+    if drives := machine.usable_drives():
+        machine.kill()
+        drive = dice.pick(drives)
+        drive.files.crash_at(None)
+        with owner.ledger.event(f"the tables on {drive.name} are lost"):
+            _damage_tables(drive, dice)
+        owner.may_need_recovery = True
+        machine.start()
+
+
+def _damage_tables(drive: Drive, dice: Dice) -> None:
+    if not drive.files.exists(f"{ROOT}/{METADATA}/tables"):
+        return
+    if dice.chance(0.7):
+        note_damage(drive.files, f"{ROOT}/{METADATA}", "a page fails its check")
+    else:
+        drive.files.remove_tree(f"{ROOT}/{METADATA}/tables")
 
 
 async def leadership_moves(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

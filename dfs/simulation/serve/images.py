@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.events import MAX_DRIVES, YEAR
+from dfs.simulation.serve.events import HEALING, MAX_DRIVES, YEAR, sound_health
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Image, Owner
@@ -52,19 +52,27 @@ async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) 
 
 
 async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """A copy of a data disk is named beside the original, before it or behind it."""
+    """A copy of a data disk is named beside the original, before it or behind it.
+
+    A sound cluster must go on as if the copy were not there."""
     image = dice.pick(owner.images)
     places = [each for each in _in(image, owner) if each.machine is machine and each.path != machine.metadata]
     if places and len(list(owner.drives())) < MAX_DRIVES:
+        was_sound = owner.ledger.is_whole and await sound_health(owner) is not None
         machine.kill()
         path = machine.plug()
         machine.drives[path].put_back(image.drives[dice.pick(places).drive])
         machine.mount(path)
         if dice.chance(0.5):
             machine.drives = {path: machine.drives[path], **machine.drives}
+        machine.start()
+
+        if was_sound:
+            await owner.until(lambda: machine.is_announced or machine.state is None, HEALING)
+            is_served = machine in await owner.look_around()
+            assert is_served or not all(each.state for each in owner.machines), "a copy of a disk stops the service"
         owner.ledger.is_whole = False
         owner.may_need_recovery = True
-        machine.start()
 
 
 async def drive_is_lent(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

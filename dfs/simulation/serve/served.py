@@ -4,6 +4,9 @@ It may leave its branch in two cases.  The owner has chosen another with `--reco
 change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
 plain `--recover`, here or elsewhere, is no such case.
 
+Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
+acknowledged change.  So dfs never forks the history by itself.
+
 A recovery keeps its member's address.  So when two branches can first reach each other, a client may be served by
 either, until its machine's next round has told them apart.  That may last for STRAY_TIMEOUT, and only while the machine
 itself does not follow that branch.
@@ -32,15 +35,22 @@ class ServedCheck:
 
         :param changes: those that were acknowledged before it asked.
         """
+        for change in changes if self._ledger.is_whole else ():
+            if not change.is_shown_by(state):
+                self._report(machine, f"serves a state without {change}, although no past was brought back")
+
         held = self._ledger.holdings(machine.usable_drives()).applied
         for change, epoch in self._served.get(machine, {}).items():
             is_outvoted = change in self._ledger.thinned and epoch == state.epoch
             is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
             if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
-                violation = f"{machine.name} serves a state without {change}, which it has served and still holds"
-                machine.host.world.note(f"VIOLATION {violation}")
-                self.violations.append(violation)
+                self._report(machine, f"serves a state without {change}, which it has served and still holds")
         self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
+
+    def _report(self, machine: ServedMachine, deed: str) -> None:
+        violation = f"{machine.name} {deed}"
+        machine.host.world.note(f"VIOLATION {violation}")
+        self.violations.append(violation)
 
     def review(self) -> None:
         """Forget what a machine cannot read at the moment.  It may go on without that, and get the drive back later."""

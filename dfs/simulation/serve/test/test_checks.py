@@ -106,6 +106,14 @@ class ServedTests(CheckCase):
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
 
+    def test_fork_without_a_cause(self):
+        """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
+        nas = self.machine(1)
+        older = evolve(self.ask(self.owner.served_state), names=())
+        for self.owner.ledger.is_whole in False, True:
+            self.owner.served.observe(nas, older, self.owner.ledger.changes)
+            self.assertEqual(len(self.hunt.violations), self.owner.ledger.is_whole)
+
 
 class DecisionTests(CheckCase):
     def test_counted(self):
