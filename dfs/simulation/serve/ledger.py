@@ -35,7 +35,8 @@ class Ledger:
     :ivar files: by the name of their upload.
     :ivar is_whole: nobody has typed `--recover` or served a drive that was put back, so there can be no fork.
     :ivar thinned: for a change, the latest event that took its entry from a drive.
-    :ivar taken: for a file, the event after which the drives could not give it any more.
+    :ivar taken: for a file's id, the event after which the drives could not give one of its chunks any more.  Its
+        upload may have been under way then.
     :ivar given_up: for a change, the command by which the owner chose a state without it.
     """
 
@@ -46,7 +47,7 @@ class Ledger:
         self.changes: list[Change] = []
         self.is_whole = True
         self.thinned: dict[Change, str] = {}
-        self.taken: dict[StoredFile, str] = {}
+        self.taken: dict[int, str] = {}
         self.given_up: dict[Change, str] = {}
         self.violations: list[str] = []
         self._world = world
@@ -146,12 +147,10 @@ class Ledger:
             for change in (held.entries - now.entries) | (held.applied - now.applied):
                 self.thinned[change] = event
 
-        lost = together(before.values()).replicas
         left = together(self._held.values()).replicas
-        lost -= left
-        for file in self.files.values():
-            if any(file_id == file.file_id for file_id, _ in lost) and not gives_file(left, file):
-                self.taken[file] = event
+        for file_id, index in together(before.values()).replicas - left:
+            if not gives_chunk(left, file_id, chunk_of(index)):
+                self.taken[file_id] = event
 
     def end_trash(self) -> None:
         """Full drives have ended the trash early."""
@@ -197,7 +196,7 @@ class Ledger:
         """Whether the drives cannot give the file, for a reason that the rule allows."""
         if not file.file_id:  # the ledger cannot tell its pieces
             return not self.is_whole
-        return not gives_file(held.replicas, file) and (file in self.taken or self._may_go(file))
+        return not gives_file(held.replicas, file) and (file.file_id in self.taken or self._may_go(file))
 
     def _may_be_missing(self, change: Change, state: ServedState, held: Holdings) -> bool:
         if change.kind is Kind.UPLOAD and change.file is not None:  # whichever state is chosen gets the other's files

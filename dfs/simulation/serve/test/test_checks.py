@@ -93,7 +93,7 @@ class LedgerTests(CheckCase):
         self.owner.put_back(image, nas, [ONE], with_memory=True)
         self.finish()
         ledger = self.owner.ledger
-        self.assertEqual(ledger.taken, {ledger.files["files/01"]: "drives of nasa are put back"})
+        self.assertEqual(ledger.taken, {ledger.files["files/01"].file_id: "drives of nasa are put back"})
 
 
 class ServedTests(CheckCase):
