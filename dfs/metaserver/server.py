@@ -369,7 +369,7 @@ class MetaServer(Service):
         sentence = fatal_sentence(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
-        _log.critical("{sentence}", sentence=sentence)
+        _log.critical("{sentence}", sentence=sentence, cause=failure.value)
         self._end_leadership()
         if self._factory is not None:
             self._factory.stop()

@@ -22,6 +22,7 @@ from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.store_growth import convert_at_start
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import TablesLost, open_machine
+from dfs.raft.core import OtherHistory
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.segment import NoSpace
@@ -52,6 +53,7 @@ REBOOT = "check the disk; unless you replace that, reboot the machine before thi
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
     (OtherFolder, "mount its disk and start it again; if the folder is lost, see doc/by-hand.md"),
+    (OtherHistory, "the other members were put back to an older state; keep its folder, and see `dfs status`"),
     (FolderGone, "mount its disk and start the server again; if the folder is lost, see doc/by-hand.md"),
     (CannotListenError, "stop the program that uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),

@@ -17,6 +17,11 @@ class CoreHalted(Exception):
     Every later call raises it again."""
 
 
+class OtherHistory(CoreHalted):
+    """The leader has another entry where this node has a committed one.  So a majority has forgotten entries, as after
+    its disks were put back to an older state."""
+
+
 class RandomSource(Protocol):
     """The one thing asked of a source of randomness: ``random.Random`` has it."""
 

@@ -17,6 +17,7 @@ from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import MIN_CHUNK_SIZE
+from dfs.raft.core import OtherHistory
 from dfs.runtime.local_cluster import CHUNKS
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve import decisions, events, images
@@ -60,12 +61,17 @@ class Hunt:
         return [*self.owner.ledger.violations, *self.owner.served.violations, *self._violations]
 
     def observe(self, event: LogEvent) -> None:
+        """Check the logged events that need a reason."""
+        if "so the trash ends early" in (event.get("log_format") or ""):
+            self._check_early_end(event["count"])
+        if isinstance(event.get("cause"), OtherHistory) and self.owner.ledger.is_whole:
+            self._violations.append("a member has met another history, although no drive was put back")
+
+    def _check_early_end(self, count: int) -> None:
         """The trash may end early only at a moment when full drives leave too few others for a new file."""
-        if "so the trash ends early" not in (event.get("log_format") or ""):
-            return
         full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives()]
         if any(full) and full.count(False) < DEFAULT_COPIES:
-            self._ended_early += event["count"]
+            self._ended_early += count
             self.owner.ledger.end_trash()
         else:
             self._violations.append("the trash ended early, although the drives have room")

@@ -1,11 +1,15 @@
 """Stories that drawn seeds have found.  They are scripts, because a seed tells another story once the draw changes."""
 
+from twisted.internet.defer import Deferred
+
 from dfs.disk.marks import marks_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.simulation.cluster.disk_view import paths, remove_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.hunt import SLOW_LENGTH
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 FOUR = "/mnt/4"
@@ -78,6 +82,35 @@ class StoryTests(ServeCase):
         self.store()
         self.finish()
         self.assertEqual(self.hunt.operations["fork"], 1)
+
+    def test_chunk_is_taken_during_its_upload(self):
+        """The upload is acknowledged all the same.  The ledger knows the event, and status shows the file."""
+        nas = self.machine(3)
+        upload = Deferred.fromCoroutine(self.owner.store_slowly(nas, bytes(SLOW_LENGTH), 15.0))
+        self.wait(2.0)
+        nas.kill()
+        with self.owner.ledger.event("all chunks are put back"):
+            for drive in nas.drives.values():
+                for path in paths(drive.files, f"{ROOT}/{CHUNKS}/segments"):
+                    remove_file(drive.files, path)
+        self.owner.ledger.is_whole = False
+        nas.start()
+        self.world.run_until(lambda: upload.called)
+        self.assertTrue(self.successResultOf(upload))
+        self.finish()
+        self.assertEqual(len(self.do(self.owner.problems(ProblemKind.UNREADABLE))), 1)
+
+    def test_new_leader_lacks_one_committed_entry(self):
+        """Its own first entry makes its log as long as that of the third member, which keeps what it has."""
+        nas = self.machine(3)
+        self.wait(1.0)
+        image = self.owner.take_image()
+        self.do(self.owner.rename(nas, "files/00"))
+        self.owner.put_back(image, nas, [ONE, TWO], with_memory=True)
+        nas.start()
+        self.wait()
+        self.assertIn("the other members were put back", "".join(nas.log))
+        self.finish()
 
     def cut_off(self, machine):
         self.owner.switch.heal()
