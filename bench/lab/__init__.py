@@ -13,6 +13,7 @@ slow_disks.py      `python -m bench.lab.slow_disks`: `dfs serve` on disks that s
 test_accidents.py  `make lab`: the accidents as tests
 test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
 test_full_disks.py  `make lab`: full disks never stop a cluster
+test_holes.py      `make lab`: removed records give their space back on full ext4, XFS and btrfs
 test_install.py    `make lab`: `dfs serve --install` under a real systemd, in a container
 test_slow_disks.py  `make lab`: stalls cause no election, and idle disks rest
 test_spinning.py   `make lab`: the emulated disk itself

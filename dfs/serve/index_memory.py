@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from dfs.chunkserver.files.segment_table import BYTES_PER_SEGMENT
 from dfs.protocol.messages import NodeInfo
 from dfs.runtime.units import format_size
 
 PER_PIECE = 21  # bytes in the index of a chunk server, for each copy or shard
-PER_SEGMENT = 550
 SEGMENT_LENGTH = 64 << 20
 
 WARN_FROM = 0.9  # of the memory that is left for the indexes
@@ -21,7 +21,7 @@ MIN_WORTH_A_WARNING = 16 << 20  # smaller indexes are not what fills the memory
 
 def needed(pieces: int, length: int) -> int:
     """The bytes of memory for so many copies and shards of this length together.  All count as packed in segments."""
-    return PER_PIECE * pieces + PER_SEGMENT * length // SEGMENT_LENGTH
+    return PER_PIECE * pieces + BYTES_PER_SEGMENT * length // SEGMENT_LENGTH
 
 
 class IndexMemory:

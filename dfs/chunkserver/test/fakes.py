@@ -5,12 +5,13 @@ from __future__ import annotations
 import hashlib
 import os
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from typing import Any
 
 from crc32c import crc32c
-from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.defer import Deferred, ensureDeferred, maybeDeferred, succeed
 from twisted.internet.task import Clock
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.chunkserver.files import encryption, identity
@@ -74,6 +75,16 @@ class InlineThreads:
 
     def stop(self) -> Deferred[None]:
         return succeed(None)
+
+
+def result_of(work: Deferred[Any] | Coroutine[Any, Any, Any]) -> Any:
+    """The result of work that waits for nothing but inline threads.  Raises its error."""
+    outcomes: list[Any] = []
+    ensureDeferred(work).addBoth(outcomes.append)  # type: ignore[unused-awaitable]
+    (outcome,) = outcomes
+    if isinstance(outcome, Failure):
+        outcome.raiseException()
+    return outcome
 
 
 def fake_runtime(reactor: Any = None, threads: IThreads | None = None) -> Runtime:
