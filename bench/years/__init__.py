@@ -1,5 +1,8 @@
 """What a large cluster costs over the years, counted without storing its bytes or waiting for its days.
 
+calendar   a calendar that skips, for `dfs serve`
+churn      years of uploads and deletes, and what each leaves behind
+routine    what the leader's routine jobs read, and their share of a disk's time
 phantoms   objects that have rows in the tables and in the saved indexes, but no bytes
 segments   what segments without bytes cost a chunk server's memory and reactor
 space      what replacing small objects costs a nearly full disk

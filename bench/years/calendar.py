@@ -1,0 +1,137 @@
+"""A calendar that skips, for a `dfs serve` that is started with :attr:`Calendar.environment`.
+
+The product has no switch for this.  A ``sitecustomize`` calls :func:`install` in each of its processes.  That adds an
+offset from a shared file to the wall clock, and gives the leader one more job, which carries out the orders of
+:class:`Calendar`.  The monotonic clock does not skip, because every peer would time out.  The long periods that count
+by it are shortened instead.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import mmap
+import os
+import struct
+import time
+from collections import Counter
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+if TYPE_CHECKING:
+    from dfs.kv.interfaces import IKeyValueStore
+    from dfs.metaserver.leader.leader import Leader
+
+DAY = 86_400
+OFFSET = struct.Struct("d")  # seconds that were skipped in all
+SHORT_PERIOD = 3.0  # seconds, in the place of hours and days
+OBJECTS = "Python objects"
+"""Those that the garbage collector tracks in the process of the members and chunk servers."""
+QUEUED = "dfs.raft.messages", "dfs.metaserver.tables.transaction"
+"""The modules whose objects are left out: the cache of the log, and a follower's events.  Both queues have a bound that
+a short run does not reach."""
+ROOT = Path(__file__).parents[2]
+
+
+class Calendar:
+    """Gives orders to the leader, by files in ``folder``.
+
+    :ivar environment: for `dfs serve`.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        (folder / "offset").write_bytes(OFFSET.pack(0.0))
+        hook = f"from bench.years.calendar import install\ninstall({str(folder)!r})\n"
+        (folder / "sitecustomize.py").write_text(hook)
+        self.environment = {
+            "PYTHONPATH": f"{folder}{os.pathsep}{ROOT}",
+            "DFS_QUARANTINE": str(SHORT_PERIOD),
+            "DFS_HEARTBEAT_INTERVAL": "0.5",  # chunk servers learn the time by these
+        }
+
+    def now(self) -> float:
+        """The wall time of the servers."""
+        (offset,) = OFFSET.unpack((self._folder / "offset").read_bytes())
+        return time.time() + float(offset)
+
+    def order(self, days: int) -> None:
+        """Have the leader skip so many days, run all its jobs, and count what it has."""
+        (self._folder / "counts").unlink(missing_ok=True)
+        _write(self._folder / "order", days)
+
+    def counts(self) -> dict[str, int] | None:
+        """The rows by table, and the OBJECTS, once the last order was carried out."""
+        path = self._folder / "counts"
+        return json.loads(path.read_text()) if path.exists() else None
+
+
+def _write(path: Path, value: Any) -> None:
+    part = path.with_suffix(".part")
+    part.write_text(json.dumps(value))
+    part.replace(path)
+
+
+def install(folder: str) -> None:
+    """Make this process follow the calendar.  Call it before anything has kept a reference to ``time.time``."""
+    with open(f"{folder}/offset", "r+b") as file:
+        offset = mmap.mmap(file.fileno(), OFFSET.size)
+    real_time = time.time
+    time.time = lambda: real_time() + OFFSET.unpack(offset)[0]
+
+    from dfs.chunkserver.store import ended
+    from dfs.metaserver.apply import machine
+    from dfs.metaserver.background import leadership
+    from dfs.metaserver.leader import inventories
+    from dfs.protocol.connecting.control_pool import ControlConnections
+
+    async def obey(leader: Leader) -> bool:
+        order = Path(folder, "order")
+        if not order.exists():
+            return False
+        seconds = json.loads(order.read_text()) * DAY
+        order.unlink()
+
+        # Both clocks move in one turn, so the leader sees no drift between them.
+        OFFSET.pack_into(offset, 0, OFFSET.unpack(offset)[0] + seconds)
+        leader.services.clock._clock._base_ms += 1000 * seconds
+        await leader.record_time()
+        for job in leader.periodic.values():
+            job.wake()
+        counts = await leader.services.database.look(count_rows)
+        gc.collect()
+        counts[OBJECTS] = sum(type(each).__module__ not in QUEUED for each in gc.get_objects())
+        _write(Path(folder, "counts"), counts)
+        return False
+
+    estimate_ms = ControlConnections.cluster_time_ms
+    followed = WeakKeyDictionary[ControlConnections, float]()
+
+    def cluster_time_ms(pool: ControlConnections) -> int:
+        """A client counts on from the time that it was told once."""
+        (skipped,) = OFFSET.unpack(offset)
+        if pool._time_ms:
+            pool._time_ms += int(1000 * (skipped - followed.get(pool, skipped)))
+        followed[pool] = skipped
+        return estimate_ms(pool)
+
+    ControlConnections.cluster_time_ms = cluster_time_ms  # type: ignore[method-assign, assignment]
+    machine.MAX_IDLE_MS = 1000 * DAY * 1000
+    ended.SECONDS = SHORT_PERIOD
+    inventories.EVERY = SHORT_PERIOD
+    leadership.JOBS["calendar"] = 0.1, obey
+
+
+def count_rows(store: IKeyValueStore) -> dict[str, int]:
+    """The rows of each table that has any, by its name."""
+    from dfs.kv.interfaces import prefix_end
+    from dfs.metaserver.tables.schema import TABLES
+
+    rows = Counter[str]()
+    for name, table in TABLES.items():
+        start = table.letter
+        while pairs := store.scan(start, prefix_end(table.letter), 1000):
+            rows[name] += len(pairs)
+            start = pairs[-1][0] + b"\0"
+    return dict(rows)
