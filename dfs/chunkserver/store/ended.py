@@ -24,9 +24,15 @@ class EndedFiles:
 
     def note(self, file_id: FileId, bound: Generation, order: Order) -> None:
         """A signed order deletes the file's generations up to ``bound``."""
-        self._orders[file_id] = bound, self._clock.seconds() + SECONDS, order
+        now = self._clock.seconds()
+        self._orders[file_id] = bound, now + SECONDS, order
         self._orders.move_to_end(file_id)
-        if len(self._orders) > MOST:
+
+        # A full table takes megabytes for each disk, so the expired orders do not wait for that.
+        while self._orders:
+            _, expires, _ = next(iter(self._orders.values()))
+            if now < expires and len(self._orders) <= MOST:
+                break
             self._orders.popitem(last=False)
 
     def forget(self) -> None:
