@@ -16,7 +16,6 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import fork_evidence
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 
@@ -28,7 +27,7 @@ class Standing(enum.Enum):
     SUPERSEDED = "the served state has all its changes"
     FORKED = "it is the other branch of an open fork"
     DOUBTFUL = "it may have changes that the served state lacks, and no fork is open for them"
-    DOUBTFUL_CLONE = "it lies on an unused clone of a disk, and the owner has chosen against it"
+    DOUBTFUL_CLONE = "it is doubtful, and lies on an unused clone of a disk"
 
 
 @frozen
@@ -60,7 +59,7 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
 
 
 def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
-    """The folders that are set aside on this machine, and the unused clones that the owner has chosen against."""
+    """The folders that are set aside on this machine, and the unused clones that may have changes of their own."""
     found = []
     for disk, _ in machine.in_use():
         for name in _names(disk):
@@ -69,10 +68,8 @@ def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
             found.append(KeptFolder(f"{disk.contents.path}/{name}", standing, disk.lengths.get(name, 0)))
 
     for disk in machine.unused_clones():
-        evidence = fork_evidence.of_folder(machine, disk, METADATA, served.lineage)
-        if evidence is None or disk.contents is None or contains(served.lineage, evidence.lineage):
-            continue
-        if any(fork.settles(evidence) for fork in served.forks):
+        member = disk.lineages.get(METADATA)
+        if member is not None and disk.contents is not None and standing_of(member, served) is Standing.DOUBTFUL:
             found.append(KeptFolder(disk.contents.path, Standing.DOUBTFUL_CLONE))
     return found
 

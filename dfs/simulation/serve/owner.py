@@ -106,7 +106,6 @@ class Owner:
         self.users: list[str] = []
         self.retiring: set[str] = set()
         self.may_need_recovery = False
-        self.has_chosen = False
         self.has_started_a_clone = False
         self.settles = True
         self._joining: list[ServedMachine] = []
@@ -379,7 +378,6 @@ class Owner:
         ledger.is_whole = False
         self.served.review()
         if base:
-            self.has_chosen = True
             self.served.forget_all()
             ledger.end_forks()
         drives = [drive for each in self.all_machines for drive in each.usable_drives()]

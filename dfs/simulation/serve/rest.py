@@ -12,6 +12,7 @@ from dfs.client.health import Health
 from dfs.protocol.messages import NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
+from dfs.serve.labels import KEPT_CLONE
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
@@ -121,7 +122,7 @@ class Rest:
                 return
 
     async def _unplug_clones(self) -> None:
-        """What only a clone holds may go with it if the owner has chosen against it.  Status warns of that."""
+        """What only a clone holds may go with it if status has warned of that."""
         owner = self._owner
         await owner.sleep(DEAD_AFTER)
         if await self._unrest() is not Unrest.CLONES:
@@ -129,12 +130,12 @@ class Rest:
         for machine in owner.machines:
             if paths := _unused_clones(machine):
                 machine.kill()
-                owner.ledger.audit()
-                for path in paths:
+                for path in sorted(paths, key=lambda path: self._warns_of(machine, path)):
+                    owner.ledger.audit()
                     owner.world.note(f"unplug the clone {machine.name}:{path}")
                     machine.detach(path)
-                if owner.has_chosen:
-                    owner.ledger.excuse("the owner has chosen against a copy of a disk")
+                    if self._warns_of(machine, path):
+                        owner.ledger.excuse("the owner has unplugged a clone against the warning of status")
                 owner.ledger.audit()
                 machine.start()
 
@@ -147,6 +148,12 @@ class Rest:
             for machine, health in self._health.items()
             if health is not None and any(problem.kind is kind for problem in health.problems)
         ]
+
+    def _warns_of(self, machine: ServedMachine, path: str) -> bool:
+        """Whether the machine's status said at the latest look that this clone may have files of its own."""
+        health = self._health.get(machine)
+        problems = health.problems if health else ()
+        return any(each.subject.endswith(f":{path}") and KEPT_CLONE in each.sentence for each in problems)
 
     async def _unrest(self) -> Unrest | str:
         """Why the cluster is not at rest, or ""."""

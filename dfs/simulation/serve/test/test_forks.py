@@ -586,6 +586,19 @@ class CopyTests(ForkCase):
         self.wait()
         self.assertEqual(self.names(), [f"files/00{RENAMED}"])
 
+    def test_copy_with_a_change_at_the_end_of_its_log(self):
+        """Its member did not know yet that the change was committed, so no fork opens.  Status says to keep it."""
+        self.owner.settles = False
+        nas = self.machine(2)
+        before = self.owner.take_image()
+        self.store()
+        after = self.owner.take_image().drives[nas.drives[TWO]]
+        self.put_back(before, nas, ONE, TWO)
+        nas.drives[nas.plug()].put_back(after)
+        self.boot(nas, ONE, TWO, THREE)
+        (problem,) = self.do(self.owner.health()).problems
+        self.assertRegex(problem.sentence, "^/mnt/3 holds the same disk .* may hold the only copy of some files")
+
     def test_recovery_of_a_copy(self):
         """The machine's memory of it says nothing about the original.  Beside it, the copy is a fork (S86)."""
         nas = self.with_copy()
