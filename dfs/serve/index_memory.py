@@ -17,6 +17,7 @@ SEGMENT_LENGTH = 64 << 20
 WARN_FROM = 0.9  # of the memory that is left for the indexes
 WARN_UNTIL = 0.85  # lower, so that a warning does not come and go with each upload and delete
 MIN_WORTH_A_WARNING = 16 << 20  # smaller indexes are not what fills the memory
+REWORD_AFTER = 0.02  # of the bytes that a warning names; the leader logs each new wording
 
 
 def needed(pieces: int, length: int) -> int:
@@ -29,7 +30,8 @@ class IndexMemory:
 
     def __init__(self, available: int | None) -> None:
         self._available = available
-        self._is_short = False
+        self._message = ""
+        self._told = 0  # the bytes that it names
 
     def warning(self, machine_name: str, nodes: Iterable[NodeInfo]) -> str:
         """The message for `dfs status`, or "" while there is enough.
@@ -45,11 +47,13 @@ class IndexMemory:
             length += node.bytes
         taken = needed(pieces, length)
 
-        share = WARN_UNTIL if self._is_short else WARN_FROM
-        self._is_short = taken >= max(MIN_WORTH_A_WARNING, share * self._available)
-        if not self._is_short:
-            return ""
-        return (
-            f"{machine_name} is running out of memory: the list of its {pieces:,} copies and shards takes about "
-            f"{format_size(taken)}, and dfs has {format_size(self._available)} for that"
-        )
+        share = WARN_UNTIL if self._message else WARN_FROM
+        if taken < max(MIN_WORTH_A_WARNING, share * self._available):
+            self._message = ""
+        elif not self._message or abs(taken - self._told) > REWORD_AFTER * self._told:
+            self._told = taken
+            self._message = (
+                f"{machine_name} is running out of memory: the list of its {pieces / 1e6:.1f} million copies and "
+                f"shards takes about {format_size(taken)}, and dfs has {format_size(self._available)} for that"
+            )
+        return self._message

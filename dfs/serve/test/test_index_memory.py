@@ -20,8 +20,15 @@ class WarningTests(SynchronousTestCase):
         warned = [bool(memory.warning("nas", disks(millions))) for millions in (89, 91, 86, 84, 89)]
         self.assertEqual(warned, [False, True, True, False, False])
 
+    def test_wording_is_steady(self):
+        """Or each upload would add a line to the log."""
+        memory = IndexMemory(AVAILABLE)
+        first, second, third = (memory.warning("nas", disks(millions)) for millions in (91, 92, 95))
+        self.assertEqual(first, second)
+        self.assertNotEqual(first, third)
+
     def test_segments_count(self):
-        self.assertIn("its 89,000,000 copies and shards", IndexMemory(AVAILABLE).warning("nas", disks(89, 100 << 40)))
+        self.assertIn("its 89.0 million copies", IndexMemory(AVAILABLE).warning("nas", disks(89, 100 << 40)))
 
     def test_small_indexes(self):
         """They are not blamed where the transfers were given all the memory."""
