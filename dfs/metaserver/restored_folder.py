@@ -2,8 +2,9 @@
 
 The chunk servers may know more than that base.  So its tables lose all that the lost history may have overtaken:
 
-- of a backup, the chunk servers and what they hold.  Each registers anew, and its inventory tells, as after a rebuild.
-  No replica is counted on that is gone, and no order to trim is left;
+- of a backup, each replica that its chunk server does not list any more, and the chunk servers that do not answer.  So
+  no replica is counted on that is gone, and the inventories have to list only what is new.  No order to trim or to
+  drain is left;
 - uploads and open ranges of ids.  They would expire, and take the files along that they have become since;
 - the ends of the trash, of open multipart uploads, and of files by expiry rules;
 - numbers of copies that are lower than those found.
@@ -16,8 +17,10 @@ Garbage stays, because a file that has ended never returns.  Everything here blo
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
+from functools import cached_property
 from itertools import islice
 from typing import Any
 
@@ -43,14 +46,14 @@ from dfs.metaserver.config import OpenTables
 from dfs.metaserver.damaged_tables import is_marked
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.overlay import Overlay
-from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord
+from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord, Standing
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.tables.walks import first_unfinished
 from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.folders import Expiry
-from dfs.protocol.redundancy import is_shard
+from dfs.protocol.redundancy import DEFAULT_COPIES, is_shard
 from dfs.raft.config import FEATURE_LEVEL
 from dfs.raft.core.types import HardState, SnapshotMark
 from dfs.raft.interfaces import Command, ISnapshotSink
@@ -65,23 +68,25 @@ PAGE, PIECE = 512, 1 << 20
 NODE_LEAP = 1 << 16
 """Node numbers that are skipped.  A chunk server that has not restarted yet may still use those of the lost history."""
 
-FORGOTTEN: tuple[Table[Any], ...] = (
-    schema.NODES, schema.NODE_NAMES, schema.INCARNATIONS, schema.NODE_ADMIN, schema.LABELS, schema.REPLICAS,
-    schema.RETIRED,
-)  # fmt: skip
+FORGOTTEN: tuple[Table[Any], ...] = (schema.NODE_ADMIN, schema.LABELS, schema.RETIRED, schema.WALKS)
+"""Of a backup.  Without the places of the walks, the first leader goes over all files and chunks."""
 
 
 @frozen
 class Held:
     """What the chunk servers say: their founding, and the highest file id and generation of their replicas.
 
-    :ivar copies: by file id, where there is more than one.
+    :ivar incarnations: of those that have answered.
     """
 
     founding: bytes
     file_id: int
     generation: int
-    copies: Mapping[int, int]
+    incarnations: Container[bytes]
+
+
+Replicas = Mapping[bytes, Sequence[tuple[int, int, int, int, int]]]
+"""By the incarnation of a chunk server: file id, index, generation, length and number of each of some replicas."""
 
 
 class Choice(enum.Enum):
@@ -111,6 +116,20 @@ class Restored:
     multiparts: int
     expiring: tuple[str, ...]
     mirrors: tuple[str, ...]
+
+
+def newest_file_id(disk: IDisk, folder: str, open_tables: OpenTables) -> int:
+    """The highest id of a file in the tables of a stopped member, or 0.  Its backups do not count.
+
+    Raises DiskError, StoreError."""
+    with ExitStack() as exits:
+        exits.callback(disk.lock(f"{folder}/LOCK").release)
+        if is_marked(disk, folder):
+            return 0
+        store = exits.enter_context(closing(open_tables(disk, f"{folder}/tables", AUTO))).open()
+        newest = store.scan(schema.FILES.letter, prefix_end(schema.FILES.letter), PAGE, reverse=True)
+        ids = (schema.file_id_of(key) for key, _ in newest)
+        return next((file_id for file_id in ids if schema.BACKUPS.get(store, file_id) is None), 0)
 
 
 class RestoredFolder:
@@ -174,16 +193,33 @@ class RestoredFolder:
         head = self._machine.head
         return head.wall_offset_ms and head.wall_offset_ms + head.time_ms
 
+    @cached_property
+    def _tables(self) -> _Tables:
+        """Use it only once the base is loaded."""
+        return _Tables(self._machine.store, self._machine.head)
+
+    def compare(self, after: bytes, upto: bytes, replicas: Replicas) -> None:
+        """Correct the base by the replicas that the chunk servers have above one position and up to another.  Call it
+        for all positions before :meth:`finish`."""
+        tables = self._tables
+        _keep_copies(tables, replicas)
+        if not self._is_of_member:
+            for incarnation, rows in replicas.items():
+                if (node := tables.state.number(schema.INCARNATIONS, incarnation)) is not None:
+                    held = {(file_id, index, number) for file_id, index, _, _, number in rows}
+                    _forget_replicas(tables, node, after, upto, held)
+        tables.write()
+
     def finish(self, member: str, held: Held, epoch: int, choice: Choice, runtime: Runtime) -> Restored:
         """Make the folder that of the only voter.  All of it is durable when this returns."""
         store, entropy = self._machine.store, runtime.entropy
-        tables = _Tables(store, self._machine.head)
+        tables = self._tables
         known_below = first_unfinished(store) if tables.state.head.index else 0
         unknown = unknown_ids(tables.state.get(schema.REBUILD))
-        _keep_copies(tables, held.copies)
         _forget_uploads(tables)
         if not self._is_of_member:
-            _forget_places(tables)
+            _forget_backups(tables)
+            _forget_nodes(tables, held.incarnations)
         multiparts, expiring = _stop_ends(tables)
         for (name,) in tables.keys(schema.MEMBERS):
             if not name.startswith("/"):  # a disk that was put back gives its members these names again
@@ -213,65 +249,113 @@ class _Tables:
     """Changes a store as `apply` would, with its hash, a page at a time."""
 
     def __init__(self, store: IKeyValueStore, head: Head) -> None:
-        self._store, self._overlay = store, Overlay(store)
+        self.store = store
+        self._overlay = Overlay(store)
         self.state = Transaction(self._overlay, head)
 
-    def keys(self, table: Table[Any]) -> Iterator[tuple[Any, ...]]:
-        """Yield all keys of a table.  Changes are written after each page, which replaces ``state``."""
-        start = table.letter
-        while pairs := self._store.scan(start, prefix_end(table.letter), PAGE):
-            yield from (table.parse(key) for key, _ in pairs)
+    def keys(self, table: Table[Any], *prefix: Any) -> Iterator[tuple[Any, ...]]:
+        """Yield the keys of a table under a prefix.  Changes are written after each page, which replaces ``state``."""
+        begin = table.prefix(*prefix)
+        return (table.parse(key) for key, _ in self.rows(begin, prefix_end(begin)))
+
+    def rows(self, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+        """The same for the keys and values of a range, as they were last written."""
+        while pairs := self.store.scan(start, end, PAGE):
+            yield from pairs
             self.write()
             start = pairs[-1][0] + b"\0"
 
     def write(self) -> None:
         head, batch = self.state.head, self._overlay.batch()
         head.hash = updated(head.hash, self._overlay.originals, batch.changes)
-        batch.put(schema.HEAD.letter, schema.HEAD.codec.encode(head))
-        self._store.apply(batch)
-        self._overlay = Overlay(self._store)
+        encoded = schema.HEAD.codec.encode(head)
+        if batch.changes or encoded != self.store.get(schema.HEAD.letter):
+            batch.put(schema.HEAD.letter, encoded)
+            self.store.apply(batch)
+        self._overlay = Overlay(self.store)
         self.state = Transaction(self._overlay, head)
 
 
-def _keep_copies(tables: _Tables, copies: Mapping[int, int]) -> None:
-    """Raise each file's replication to the copies found, or repair would trim those added since the backup."""
-    for (file_id,) in tables.keys(schema.FILES):
-        if (file := tables.state.file(file_id)) is not None and file.replication < copies.get(file_id, 0):
-            tables.state.put_file(file_id, evolve(file, replication=copies[file_id]))
+def _keep_copies(tables: _Tables, replicas: Replicas) -> None:
+    """Raise each file's replication to the copies found, or repair would trim those added since the base."""
+    counts = Counter(row[:3] for rows in replicas.values() for row in rows if not is_shard(row[1]))
+    copies = {file_id: min(count, DEFAULT_COPIES) for (file_id, _, _), count in reversed(counts.most_common())}
+    for file_id, count in sorted(copies.items()):
+        if count > 1 and (file := tables.state.file(file_id)) is not None and file.replication < count:
+            tables.state.put_file(file_id, evolve(file, replication=count))
+            for _, index in tables.keys(schema.CHUNKS, file_id):
+                _recount(tables.state, file_id, index)
+
+
+def _recount(state: Transaction, file_id: int, index: int) -> None:
+    """Note whether a chunk has fewer or more replicas than it wants now."""
+    if (chunk := state.chunk(file_id, index)) is not None and chunk.committed:
+        state.put_short(file_id, index, len(chunk.nodes), wanted(state, file_id, index) or 0)
+
+
+def _forget_chunks(tables: _Tables, file_id: int) -> None:
+    while key := tables.state.first(schema.CHUNKS, file_id):
+        chunk = tables.state.chunk(*key)
+        assert chunk is not None
+        for node in (*chunk.nodes, *chunk.tried, 0):  # a chunk at no node goes too
+            garbage.free(tables.state, file_id, key[1], node)
 
 
 def _forget_uploads(tables: _Tables) -> None:
     """Their bytes stay on the chunk servers, where the rebuild finds those that have become files."""
     for (file_id,) in tables.keys(schema.UPLOADS):
-        while key := tables.state.first(schema.CHUNKS, file_id):
-            chunk = tables.state.chunk(*key)
-            assert chunk is not None
-            for node in (*chunk.nodes, *chunk.tried, 0):  # a chunk at no node goes too
-                garbage.free(tables.state, file_id, key[1], node)
+        _forget_chunks(tables, file_id)
         tables.state.put(schema.UPLOADS, file_id, None)
     for key in tables.keys(schema.OPEN_RANGES):
         tables.state.put(schema.OPEN_RANGES, *key, None)
     tables.state.head.uploads = 0
 
 
-def _forget_places(tables: _Tables) -> None:
-    """The older backups go too.  They may have ended since, and the rebuild finds those that have not."""
+def _forget_backups(tables: _Tables) -> None:
+    """Forget the older backups.  They may have ended since, and the rebuild finds those that have not."""
     for (file_id,) in tables.keys(schema.BACKUPS):
+        _forget_chunks(tables, file_id)
         for table in (schema.BACKUPS, schema.REFERENCES, schema.FILES):
             tables.state.put(table, file_id, None)
-    for each in (*FORGOTTEN, schema.WALKS):  # the first leader walks over all files and chunks
+
+
+def _forget_replicas(
+    tables: _Tables, node: int, after: bytes, upto: bytes, held: Container[tuple[int, int, int]]
+) -> None:
+    """Forget a node's replicas above one position and up to another.
+
+    :param held: file id, index and number of those that stay.
+    """
+    prefix = schema.REPLICAS.prefix(node)
+    for key, value in tables.rows(prefix + after + b"\0", prefix + upto + b"\0"):
+        file_id, index = schema.place_of(key)
+        if (file_id, index, schema.REPLICAS.codec.decode(value).number) in held:
+            continue
+        state = tables.state
+        state.remove_replica(node, file_id, index)
+        if (chunk := state.chunk(file_id, index)) is not None:
+            state.put_chunk(file_id, index, evolve(chunk, nodes=tuple(each for each in chunk.nodes if each != node)))
+            _recount(state, file_id, index)
+
+
+def _forget_nodes(tables: _Tables, answering: Container[bytes]) -> None:
+    """Forget the chunk servers that do not answer; one that returns registers anew.  The others are simply alive."""
+    for (number,) in tables.keys(schema.NODES):
+        node = tables.state.node(number)
+        assert node is not None
+        if node.incarnation in answering and tables.state.number(schema.NODE_NAMES, node.name) == number:
+            tables.state.put_node(number, evolve(node, standing=int(Standing.ALIVE)))
+        else:
+            _forget_replicas(tables, number, b"", schema.LAST_PLACE, ())
+            tables.state.put_node(number, None)
+
+    for table in (schema.NODE_NAMES, schema.INCARNATIONS):
+        for key in tables.keys(table):
+            if not tables.state.has_node(tables.state.number(table, *key) or 0):
+                tables.state.put(table, *key, None)
+    for each in FORGOTTEN:
         for key in tables.keys(each):
             tables.state.put(each, *key, None)
-    for file_id, index in tables.keys(schema.CHUNKS):
-        state = tables.state
-        chunk, count = state.chunk(file_id, index), wanted(state, file_id, index)
-        assert chunk is not None
-        if count is None and state.garbage(file_id) is None:
-            state.put_chunk(file_id, index, None)
-            state.head.chunks -= chunk.committed and not is_shard(index)
-        else:
-            state.put_chunk(file_id, index, evolve(chunk, nodes=(), tried=()))
-        state.put_short(file_id, index, 0, (count or 0) if chunk.committed or is_shard(index) else 0)
 
 
 def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:

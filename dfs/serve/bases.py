@@ -42,3 +42,24 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
         if chosen.index in known and compare(known[chosen.index], lineage) is Order.AHEAD:
             chosen = ChosenBase(index, Reason.AHEAD)
     return chosen
+
+
+def first_id_after_backup(position: Lineage | None, file_id: int) -> int:
+    """The lowest file id that a backup can have if it has all changes of this backup, and more.
+
+    Ids rise, but a run skips some.  So if this backup is of runs without changes, another branch may have gone on
+    below them."""
+    idle_runs = [run for run in position.runs if run.changes >= position.changes] if position else []
+    return min([file_id, *(run.first_id for run in idle_runs[:1])])
+
+
+def first_id_of_rivals(lineage: Lineage | None, first_later_id: int, served: Lineage) -> int:
+    """The lowest file id of a backup that :func:`choose_base` could prefer to a base.  The search for backups reads a
+    footer of each file from there on.
+
+    :param first_later_id: the lowest id of a backup that has all changes of that base, and more.
+    """
+    may_have_parted = lineage is not None and lacks(lineage, served) and not {*lineage.runs[-1:]} & {*served.runs}
+    if may_have_parted:  # the branch that was served may have lower ids
+        return min(first_later_id, served.changed_run.first_id if served.changed_run else 0)
+    return first_later_id

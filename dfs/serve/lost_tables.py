@@ -24,7 +24,7 @@ STALE_AFTER = 30.0
 
 FIRST_DELAY = 30.0
 LONGEST_DELAY = 86_400.0
-"""Seconds until the next try.  They double, because each try lists all replicas."""
+"""Seconds until the next try.  They double, because each try may search all files for a backup."""
 
 
 class LostTables:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 
 from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Verdict
+from dfs.client.admin.replica_lists import ReplicaLists
 from dfs.client.api import connect
 from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError
@@ -135,7 +136,7 @@ async def _keep_served(machine: Machine, runtime: Runtime, log: Callable[[str], 
             machine.key, meta, addresses, dry_run=False, allow_missing=True, patience=REQUEST_TIMEOUT,
             may_find_none=True, awaited=living,  # erasing goes on afterwards, so a disk must answer unless it is dead
         )  # fmt: skip
-        report = await Rebuild(runtime, settings, restore.findings_logger(log)).run()
+        report = await Rebuild(runtime, settings, restore.findings_logger(log), log).run()
     except DFSError as error:
         hint = "run this again; if a disk is away, first mount it, or serve without --recover until it counts as dead"
         raise CommandFailed(f"the fork is still open: {error.message}", hint) from error
@@ -149,7 +150,7 @@ async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Seque
     living = [node.address for node in others if node.state is not NodeState.DEAD]
     dead = [node for node in others if node.state is NodeState.DEAD and host_of(node.address) != machine.host]
 
-    probe = Rebuild(runtime, Settings(machine.key, (), (), True, True, REQUEST_TIMEOUT), lambda _: None)
+    probe = ReplicaLists(runtime, machine.key, REQUEST_TIMEOUT)
     answers = await gather(runtime.reactor, (probe.answers(node.name, node.address) for node in dead))
     await probe.close()
     answering = [node.address for node, answer in zip(dead, answers, strict=True) if answer]

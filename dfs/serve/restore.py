@@ -21,8 +21,11 @@ from posixpath import dirname
 
 from attrs import asdict, evolve, frozen
 
+from dfs.client.admin.backup_search import BackupSearch, FoundBackup
+from dfs.client.admin.comparison import RecordedFile
 from dfs.client.admin.rebuild import NO_FORKS, Rebuild, Settings
-from dfs.client.admin.recovery import Candidate, Finding, Verdict
+from dfs.client.admin.recovery import Finding, Verdict
+from dfs.client.admin.replica_lists import ProgressLog, ReplicaLists
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.codec.compile import Codec
@@ -33,7 +36,7 @@ from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
 from dfs.metaserver.damaged_tables import MOST_REPLAYS, note_replay, recent_replays, take_tables
 from dfs.metaserver.lineage_file import read_member
-from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder
+from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
 from dfs.protocol.lineage import Lineage, contains, have_parted
 from dfs.protocol.messages import EndForks
@@ -44,7 +47,7 @@ from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import ILane, Runtime
-from dfs.serve.bases import choose_base
+from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_rivals
 
 UNFINISHED = "restore.json"
 REQUEST_TIMEOUT = 30.0
@@ -149,20 +152,26 @@ async def prepare(
 ) -> Restored | None:  # fmt: skip
     """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
     is_optional = bool(bases.current)  # a member needs no chunk server to go on
-    settings = Settings(cluster.key, (), cluster.chunk_servers, True, is_optional, REQUEST_TIMEOUT, is_optional)
-    search = Rebuild(runtime, settings, lambda _: None)
+    lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
-        folder, base, wall_ms = await _load_newest(search, await search.find_backups(), bases, cluster, target, log)
+        await lists.reach(cluster.chunk_servers, () if is_optional else cluster.chunk_servers, is_optional)
+        outline = await lists.outline()
+        search = BackupSearch(runtime, lists, outline, ProgressLog(runtime, log))
+        folder, base, wall_ms = await _load_newest(search, bases, cluster, target, log)
         try:
             if not (base or wall_ms):
                 _refuse_nothing(cluster, bases)
             if target.has_log and not base and await target.lane.run(_leave_to_the_log, folder, target):
                 return None
             known = await target.lane.run(folder.chunk_servers)
-            absent = [name for name in known if name not in search.report.servers]
-            more = [known[name] for name in absent if await search.answers(name, known[name])]
+            answering = {server.name for server in lists.servers}
+            absent = [name for name in known if name not in answering]
+            more = [known[name] for name in absent if await lists.answers(name, known[name])]
             if not more:
-                held = Held(search.founding, *search.highest, search.copies)
+                if base or wall_ms:
+                    await _compare_with_indexes(folder, lists, target)
+                incarnations = {server.incarnation for server in lists.servers}
+                held = Held(lists.founding, outline.file_id, outline.generation, incarnations)
                 choice = _choice(folder.lineage, bases)
                 done: Restored = await target.lane.run(folder.finish, member, held, epoch, choice, runtime)
         finally:
@@ -182,8 +191,14 @@ async def prepare(
     except (DiskError, StoreError, RaftError) as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {AGAIN}") from error
     finally:
-        await search.close()
+        await lists.close()
     return done
+
+
+async def _compare_with_indexes(folder: RestoredFolder, lists: ReplicaLists, target: Destination) -> None:
+    async for span in lists.index():
+        replicas = {server.incarnation: rows for server, rows in span.rows.items()}
+        await target.lane.run(folder.compare, span.after.to_bytes(12), span.upto.to_bytes(12), replicas)
 
 
 def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
@@ -204,21 +219,22 @@ def _choice(lineage: Lineage, bases: Bases) -> Choice:
 async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: Callable[[str], None]) -> None:
     """Step 1 only where the log goes on, so that nobody has to decide.  Chunk servers may be away, because any backup
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
-    settings = Settings(cluster.key, (), cluster.chunk_servers, True, True, REQUEST_TIMEOUT)
-    search = Rebuild(runtime, settings, lambda _: None)
+    lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
         if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MOST_REPLAYS:
             raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
-        folder, _, wall_ms = await _load_newest(search, await search.find_backups(), Bases(), cluster, target, log)
+        await lists.reach(cluster.chunk_servers, (), may_find_none=False)
+        search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
+        folder, _, wall_ms = await _load_newest(search, Bases(), cluster, target, log)
         if not await target.lane.run(_replay, folder, target, runtime.wall_time()):
             outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
     except (CommandFailed, DFSError, DiskError, StoreError, RaftError) as error:
-        await search.close()
+        await lists.close()
         with suppress(DiskError):  # the first error says more, and the next try removes the draft
             await target.lane.run(target.disk.remove_tree, target.draft)
         raise CommandFailed(error.message if isinstance(error, CommandFailed | DFSError) else str(error)) from error
-    await search.close()
+    await lists.close()
 
 
 def _replay(folder: RestoredFolder, target: Destination, now: float) -> bool:
@@ -226,26 +242,65 @@ def _replay(folder: RestoredFolder, target: Destination, now: float) -> bool:
         return _leave_to_the_log(folder, target, now)
 
 
+class _UntriedBases:
+    """The bases that have not been tried yet.  Backups join them only as far as they could be chosen."""
+
+    def __init__(self, search: BackupSearch, bases: Bases, lane: ILane) -> None:
+        self._search = search
+        self._bases = bases
+        self._lane = lane
+        self._current = list(bases.current)
+        self._backups: list[FoundBackup] = []
+        self._others = list(bases.others)
+        self._positions: dict[int, Lineage | None] = {}  # of the backups, by file id
+
+    async def take_best(self) -> Base | FoundBackup | None:
+        """Remove and return the best base, or None if none is left."""
+        best = self._best()
+        while not self._bases.is_named and (backup := await self._search.next_older(await self._first_id(best))):
+            self._backups.append(backup)
+            self._positions[backup.file.file_id] = await _position(self._search, backup)
+            best = self._best()
+
+        self._current = [each for each in self._current if each is not best]
+        self._backups = [each for each in self._backups if each is not best]
+        self._others = [each for each in self._others if each is not best]
+        return best
+
+    def _best(self) -> Base | FoundBackup | None:
+        left: list[Base | FoundBackup] = [*self._current, *self._backups, *self._others]
+        return left[choose_base([self._lineage(each) for each in left], self._bases.served).index] if left else None
+
+    def _lineage(self, base: Base | FoundBackup) -> Lineage | None:
+        return base.lineage if isinstance(base, Base) else self._positions[base.file.file_id]
+
+    async def _first_id(self, best: Base | FoundBackup | None) -> int:
+        """The lowest id of a backup that could take the place of ``best``."""
+        if best is None or not (self._current or self._backups):
+            return 0  # any backup goes before the others
+        later = 0
+        if isinstance(best, Base):
+            with suppress(DiskError, StoreError, ValueError):  # the attempt to load it tells the owner of that
+                later = await self._lane.run(newest_file_id, best.disk, best.folder, open_tables)
+        if not later and self._backups:  # a member whose tables do not tell is compared with the newest backup only
+            backup = best if isinstance(best, FoundBackup) else self._backups[0]
+            later = first_id_after_backup(self._lineage(backup), backup.file.file_id)
+        return first_id_of_rivals(self._lineage(best), later, self._bases.served)
+
+
 async def _load_newest(
-    search: Rebuild, backups: Sequence[Candidate], bases: Bases, cluster: Cluster, target: Destination,
-    log: Callable[[str], None],
-) -> tuple[RestoredFolder, Base | None, int]:  # fmt: skip
+    search: BackupSearch, bases: Bases, cluster: Cluster, target: Destination, log: Callable[[str], None]
+) -> tuple[RestoredFolder, Base | None, int]:
     """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
     ring = Ring.decode(cluster.key)
-    backups = [] if bases.is_named else backups[::-1]
-    positions = {backup.file_id: await _position(search, backup) for backup in backups}
-    left: list[Base | Candidate] = [*bases.current, *backups, *bases.others]
-
-    def lineage_of(base: Base | Candidate) -> Lineage | None:
-        return base.lineage if isinstance(base, Base) else positions[base.file_id]
-
+    untried = _UntriedBases(search, bases, target.lane)
     while True:
+        base = await untried.take_best()
         folder = await target.lane.run(
             RestoredFolder, target.disk, target.draft, ring.cluster, open_tables, target.engine
         )
-        if not left:
+        if base is None:
             return folder, None, 0
-        base = left.pop(choose_base([lineage_of(each) for each in left], bases.served).index)
         try:
             if isinstance(base, Base):
                 await target.lane.run(folder.copy_member, base.disk, base.folder)
@@ -256,23 +311,23 @@ async def _load_newest(
             if isinstance(base, Base):
                 log(f"the metadata on {base.path} {why}")
             else:
-                log(f"the backup of the metadata from {_when(base.created_ms)} {why}")
+                log(f"the backup of the metadata from {_when(base.file.created_ms)} {why}")
             await target.lane.run(folder.close)
         except Exception:
             await target.lane.run(folder.close)
             raise
 
 
-async def _position(search: Rebuild, backup: Candidate) -> Lineage | None:
+async def _position(search: BackupSearch, backup: FoundBackup) -> Lineage | None:
     """None if it has none, or is damaged.  The attempt to load it tells the owner of that."""
     with suppress(BadBackup):
-        if backup.whole and (head := read_head(await search.read_chunk(backup.file_id, backup.chunks[0]))):
+        if backup.file.whole and (head := read_head(await search.read_chunk(backup, backup.file.chunks[0]))):
             return head.position
     return None
 
 
 async def _load_backup(
-    search: Rebuild, backup: Candidate, ring: Ring, folder: RestoredFolder, target: Destination
+    search: BackupSearch, backup: FoundBackup, ring: Ring, folder: RestoredFolder, target: Destination
 ) -> int:
     """Returns its time.  Raises ValueError."""
 
@@ -282,12 +337,12 @@ async def _load_backup(
                 return backup_key(key.secret, head.salt)
         raise BadBackup("needs a key of the cluster that was retired")
 
-    if not backup.whole:
+    if not backup.file.whole:
         raise BadBackup("is not complete on these disks")
     reader = BackupReader(key_of)
     sink = await target.lane.run(folder.receive)
-    for chunk in backup.chunks:
-        await target.lane.run(_feed, reader, sink, await search.read_chunk(backup.file_id, chunk))
+    for chunk in backup.file.chunks:
+        await target.lane.run(_feed, reader, sink, await search.read_chunk(backup, chunk))
     await target.lane.run(sink.commit)
     assert reader.head is not None
     return reader.head.wall_ms
@@ -356,23 +411,24 @@ async def finish(
     :param client: logged in as admin.
     :param log: gets a message for each file that did not come back.
     """
+    gone = 0
+
+    def show_gone(file: RecordedFile) -> None:
+        nonlocal gone
+        if file.info.file_id <= progress.last_id:
+            gone += 1
+            log(f"the chunks of {file.info.name!r} are gone{' (it was deleted or replaced)' if file.is_past else ''}")
 
     try:
         progress = await target.lane.run(_read_progress, target)
         addresses = tuple(dict.fromkeys((*cluster.chunk_servers, *progress.chunk_servers)))
         is_of_member = bool(progress.path)
         settings = Settings(cluster.key, meta, addresses, False, True, REQUEST_TIMEOUT, may_find_none=is_of_member)
-        rebuild = Rebuild(runtime, settings, findings_logger(log))
+        rebuild = Rebuild(runtime, settings, findings_logger(log), log, show_gone)
         ending = _ENDING.decode(bytes.fromhex(progress.ending)) if progress.ending else NO_FORKS
         report = await rebuild.run(progress.known_below, range(*progress.unknown), ending)
         if silent := [each for each in report.absent if each in cluster.chunk_servers and not progress.path]:
             raise CommandFailed(f"the recovery failed: the chunk server at {silent[0]} does not answer", AGAIN)
-        gone = 0
-        async for part in client.survey():
-            info = part.info
-            if part.last and info.count and info.file_id <= progress.last_id and info.file_id not in rebuild.whole:
-                gone += 1
-                log(f"the chunks of {info.name!r} are gone{' (it was deleted or replaced)' if part.is_past else ''}")
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
         await target.lane.run(_end_progress, target)
     except DFSError as error:

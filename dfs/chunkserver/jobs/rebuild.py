@@ -14,14 +14,16 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.chunkserver.errors import Unreadable
+from dfs.chunkserver.files.index_block import WIDTH
 from dfs.chunkserver.store.founding import Founding
-from dfs.chunkserver.store.index import ListedReplica
+from dfs.chunkserver.store.index import LAST, POSITION, ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_REPLICA_PAGE
+from dfs.protocol.limits import INDEX_LEVEL, MAX_INDEX_PAGE, MAX_REPLICA_PAGE
 from dfs.protocol.lineage import LINEAGE_LEVEL
-from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, ListReplicas, ReplicaPage
+from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, IndexPage, ListIndex, ListReplicas, ReplicaPage
+from dfs.protocol.messages.rebuild import INDEX_ROW
 
 SILENCE = 10.0
 """Seconds without an answer from the metadata that is said to be lost."""
@@ -57,11 +59,37 @@ class RebuildRequests:
         self._seconds, self._heard, self._end = seconds, heard, end
         self._pages = 0
 
-    async def answer(self, request: ListReplicas | AdoptCluster, peer: PeerInfo) -> ReplicaPage | Done:
+    async def answer(
+        self, request: ListReplicas | ListIndex | AdoptCluster, peer: PeerInfo
+    ) -> ReplicaPage | IndexPage | Done:
         if isinstance(request, AdoptCluster):
             return await self.adopt(request)
+        if isinstance(request, ListIndex):
+            return self.index_page(request)
+
         page = await self.page(request)
-        return evolve(page, position=self._store.witness.oldest) if peer.level >= LINEAGE_LEVEL else page
+        if peer.level >= LINEAGE_LEVEL:
+            page = evolve(page, position=self._store.witness.oldest)
+        if peer.level >= INDEX_LEVEL and request.upto is None:
+            page = evolve(page, remaining=self._store.index.count_above(page.upto))
+        return page
+
+    def index_page(self, request: ListIndex) -> IndexPage:
+        """The replicas above a position as the index has them.  The disk is not touched.  Raises BadRequest."""
+        if not 0 < request.limit <= MAX_INDEX_PAGE - SPARE:
+            raise BadRequest(f"a page must have 1 to {MAX_INDEX_PAGE - SPARE} replicas")
+        rows: list[bytes] = []
+        last = request.after
+        for records in self._store.index.records_above(request.after):
+            for at in range(0, len(records), WIDTH):
+                position = records[at : at + POSITION.size]
+                if position > request.upto:
+                    return IndexPage(request.upto, b"".join(rows))
+                if len(rows) >= request.limit and position != last:
+                    return IndexPage(last, b"".join(rows[:MAX_INDEX_PAGE]))
+                rows.append(records[at : at + INDEX_ROW.size])  # a record begins with these fields
+                last = position
+        return IndexPage(request.upto, b"".join(rows))
 
     async def page(self, request: ListReplicas) -> ReplicaPage:
         """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""
@@ -77,7 +105,8 @@ class RebuildRequests:
 
     async def _page(self, request: ListReplicas) -> ReplicaPage:
         after = request.after if any(request.after) else b""
-        listed, upto = self._store.index.page(after, max(1, min(request.limit, MAX_REPLICA_PAGE - SPARE)))
+        limit = min(request.limit, MAX_REPLICA_PAGE - SPARE)
+        listed, upto = self._store.index.page(after, limit, request.upto or LAST)
         replicas = []
         for held in listed[:MAX_REPLICA_PAGE]:
             try:

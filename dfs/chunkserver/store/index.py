@@ -146,6 +146,13 @@ class ReplicaIndex:
             replicas.append(each)
         return replicas, upto
 
+    def records_above(self, after: Position) -> Iterator[bytes]:
+        """The records above a position, a block at a time; the index must not change meanwhile."""
+        first = self._block_of(low := _above(after))
+        for position in range(first, len(self._blocks)):
+            block = self._blocks[position]
+            yield bytes(block.records()[block.search(low)[0] * WIDTH if position == first else 0 :])
+
     def count_above(self, after: Position) -> int:
         """How many replicas lie above a position."""
         position = self._block_of(low := _above(after))

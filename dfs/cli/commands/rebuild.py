@@ -7,6 +7,8 @@ asked; 6 a file is not whole and was not recovered.
 from __future__ import annotations
 
 import argparse
+import sys
+from functools import partial
 from typing import Any
 
 from dfs.cli import flags
@@ -46,7 +48,7 @@ async def rebuild(options: argparse.Namespace, settings: Settings, runtime: Runt
             for text in lines(finding):
                 print(text)
 
-    report = await Rebuild(runtime, wanted, show).run()
+    report = await Rebuild(runtime, wanted, show, partial(print, file=sys.stderr)).run()
     if options.json:
         print_json({"summary": summary(report, options.dry_run)})
     else:

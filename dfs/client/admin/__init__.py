@@ -13,7 +13,8 @@
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
 - :mod:`~dfs.client.admin.backup`: the metadata as a hidden file on the chunk servers, which
-  :mod:`~dfs.client.admin.backup_check` compares with the state hash;
-- :mod:`~dfs.client.admin.rebuild`: a new namespace from what chunk servers hold, decided by
-  :mod:`~dfs.client.admin.recovery` and :mod:`~dfs.client.admin.compositions`.
+  :mod:`~dfs.client.admin.backup_check` compares with the state hash, and :mod:`~dfs.client.admin.backup_search` finds;
+- :mod:`~dfs.client.admin.rebuild`: the files that chunk servers hold and the metadata lacks.  It reads the
+  :mod:`~dfs.client.admin.replica_lists` where the :mod:`~dfs.client.admin.comparison` shows a need, and keeps them in a
+  :mod:`~dfs.client.admin.catalog`; :mod:`~dfs.client.admin.recovery` and :mod:`~dfs.client.admin.compositions` decide.
 """

@@ -1,9 +1,10 @@
-"""A namespace made anew from what chunk servers hold, for metadata that is lost altogether.
+"""Records the files that chunk servers hold and the metadata lacks (doc/adr/rebuild.md).
 
-Two passes over the lists of all chunk servers, merged in the order of file ids, so that memory holds the names and a
-few files, never all chunks.  The first finds which file has which name and the highest ids, and reads the recipes of
-composed files; the second records each whole file with the new metadata, in bounded parts.  Composed files follow.
-Then the chunk servers leave the lost cluster for the new one, and their inventories tell which replicas are where.
+1. The footers are read, once, into a catalog.  Without a base those are all footers.  Otherwise the indexes are
+   compared with the metadata, and footers are read from the oldest file on that the metadata lacks.
+2. Each whole file is recorded, in bounded parts.  Composed files follow.
+3. The files that the base knew are compared with the indexes, to find older backups and the files that are gone.
+4. The chunk servers leave the lost cluster for the new one, and their inventories tell which replicas are where.
 
 Each step may be repeated, and so may the whole: what is recorded already is found, a server that came late adds what
 was missing.  Nothing is ever deleted here.
@@ -12,74 +13,69 @@ was missing.  Nothing is ever deleted here.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
+from typing import TypeVar
 
 from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.compositions import ComposedFile, Composition, compositions
-from dfs.client.admin.recovery import Candidate, Finding, Histories, Names, Verdict, lost_name, shortage
+from dfs.client.admin.catalog import Catalog, ComposedFiles, PlainFile
+from dfs.client.admin.comparison import ComparedFile, RecordedFile, compared_files
+from dfs.client.admin.compositions import ComposedFile
+from dfs.client.admin.recovery import MOST_TOLD, Candidate, Finding, Verdict, lost_name, shortage
+from dfs.client.admin.replica_lists import (
+    ALL_IDS,
+    FOOTER_PAGE,
+    Footers,
+    ProgressLog,
+    ReplicaLists,
+    Server,
+    missing_chunks,
+)
 from dfs.client.concurrency import gather, pause
-from dfs.client.destination import MemoryDestination
-from dfs.client.download.receive import ChunkSink, Expected
 from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
-from dfs.codec import erasure
 from dfs.codec.compile import Malformed
-from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Advice, BadRequest, FileNotFound
-from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.errors import BadRequest, FileNotFound, UnknownRequest
 from dfs.protocol.limits import MAX_RECOVERED
 from dfs.protocol.lineage import Lineage, contains, parting
 from dfs.protocol.messages import (
     BACKUP_PART,
     AdoptCluster,
     BeginRebuild,
-    CommittedChunk,
     DescribedReplica,
     Done,
     EndForks,
     Fork,
-    GetChunk,
     GetLineage,
     GetStatus,
-    HeldReplica,
     LineageReport,
-    ListReplicas,
+    ListRecipes,
     ProblemKind,
     Recipe,
+    RecipePage,
     Recovered,
     RecoverFile,
     RecoverRecipe,
-    ReplicaPage,
     Status,
 )
 from dfs.protocol.messages.forks import MAX_FORKS, with_witness
 from dfs.protocol.messages.recipes import recipe_codec
-from dfs.protocol.redundancy import ShardLabel, chunk_of, data_of, is_shard, position_of
-from dfs.protocol.values import (
-    MIN_CHUNK_SIZE,
-    FileId,
-    Generation,
-    PartKey,
-    Purpose,
-    Role,
-    cluster_id_of,
-    label_name,
-    parse_label_name,
-)
+from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
 from dfs.runtime.interfaces import Runtime
 
-PAGE = 200
-TOGETHER = 16
-"""Files recorded at the same time."""
+Item = TypeVar("Item")
 
-CALL_TIMEOUT = 30.0
-LAST = b"\xff" * 12
+PAGE = 256
+"""Files that are taken from the catalog at once."""
+
+TOGETHER = 16
+"""Files recorded, or recipes read, at the same time."""
+
 NO_FORKS = EndForks(())
 
 
@@ -124,117 +120,54 @@ class Report:
         return 1 if doubtful else 0
 
 
-class Server:
-    """A connection to one chunk server, which reconnects and retries until the patience runs out."""
+@frozen
+class Known:
+    """The files that the metadata knows all about: those with ids below ``below``, but for the ``exceptions``."""
 
-    def __init__(self, runtime: Runtime, identity: Identity, address: str, patience: float) -> None:
-        self._runtime, self._identity, self._patience = runtime, identity, patience
-        self.address = address
-        self.name = address
-        self.founding = b""
-        self.position: Lineage | None = None
-        self._connection: IConnection | None = None
+    below: int = 0
+    exceptions: range = range(0)
 
-    async def ask(self, request: object) -> object:
-        """Send a request and return the answer.  Raises the server's error, or Unavailable."""
-        clock = self._runtime.reactor
-        deadline = clock.seconds() + self._patience
-        while True:
-            try:
-                if self._connection is None:
-                    self._connection = await connect(
-                        self._runtime, self.address, self._identity, Purpose.CONTROL, timeout=min(5.0, self._patience)
-                    )
-                return await self._connection.call(request, CALL_TIMEOUT)
-            except DFSError as error:
-                self.close()
-                if error.advice is Advice.FAIL or clock.seconds() >= deadline:
-                    raise
-            await pause(clock, 0.2)
-
-    async def page(self, after: bytes) -> ReplicaPage:
-        """The next page of the server's replicas, starting after the position ``after``."""
-        page = await self.ask(ListReplicas(after, PAGE))
-        if not isinstance(page, ReplicaPage) or page.upto <= after:
-            raise BadRequest(f"{self.address} does not list its replicas: is it a chunk server?")
-        self.name, self.founding, self.position = page.node, page.founding, page.position
-        return page
-
-    def close(self) -> None:
-        """Let go of the connection."""
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
-
-
-def _is_of_backup(replica: DescribedReplica) -> bool:
-    label = ShardLabel.decode(replica.description) if is_shard(replica.held.index) else None
-    said = label.description if label else replica.description
-    return said is not None and parse_label_name(said.label.name)[1] == BACKUP_PART
-
-
-def _decoded(shards: dict[int, bytes], length: int) -> bytes:
-    return bytes(erasure.joined(erasure.decode(shards), length))
-
-
-class _Cursor:
-    """Where the merge is in one server's list."""
-
-    def __init__(self, server: Server) -> None:
-        self.server = server
-        self._after = bytes(12)
-        self.rows: list[DescribedReplica] = []
-        self.unreadable = 0
-
-    async def fill(self) -> bool:
-        """Have a row at hand; False at the end."""
-        while not self.rows and self._after != LAST:
-            page = await self.server.page(self._after)
-            self._after = page.upto
-            self.unreadable += page.unreadable
-            self.rows = list(reversed(page.replicas))
-        return bool(self.rows)
+    def __call__(self, file_id: int) -> bool:
+        return file_id < self.below and file_id not in self.exceptions
 
     @property
-    def position(self) -> tuple[int, int]:
-        return self.rows[-1].held.file_id, self.rows[-1].held.index
+    def first_unknown(self) -> int:
+        return min(self.below, self.exceptions.start) if self.exceptions else self.below
 
-    def take(self, position: tuple[int, int]) -> list[DescribedReplica]:
-        """The rows of a chunk: a page never ends within one."""
-        found = []
-        while self.rows and self.position == position:
-            found.append(self.rows.pop())
-        return found
+
+def _ignore(_: object) -> None:
+    """Nobody listens."""
 
 
 class Rebuild:
     """:param show: told of each file as its turn comes.
-
-    :ivar highest: the file id and the generation of the replicas.
-    :ivar whole: the ids of the files that have all their chunks.
-    :ivar copies: after :meth:`find_backups`, by file id where there is more than one.
+    :param log: gets a line of progress every half minute.
+    :param show_gone: told of each file that a base has, and whose chunks the chunk servers lack.
     """
 
-    def __init__(self, runtime: Runtime, settings: Settings, show: Callable[[Finding], None]) -> None:
-        self._runtime, self._settings, self._show = runtime, settings, show
-        cluster = cluster_id_of(settings.key)
-        self._identity = Identity(
-            Role.META, f"rebuild-{runtime.entropy(4).hex()}", cluster, runtime.entropy(16), settings.key
-        )
-        self._servers: list[Server] = []
-        self.highest = (FileId(0), Generation(0))
-        self._pool = BulkPool(runtime, self._identity)
-        self._recipes: dict[FileId, Recipe] = {}
-        self._nameless: set[FileId] = set()  # content that comes back within composed files only
-        self._shown: dict[FileId, int] = {}  # the longest row that shows a content
-        self._knew: Callable[[int], bool] = lambda file_id: False
-        self._backups: dict[tuple[FileId, int], list[tuple[Server, HeldReplica]]] = {}  # by file and chunk
-        self.whole: Container[FileId] = ()
-        self.copies: dict[int, int] = {}
+    def __init__(
+        self,
+        runtime: Runtime,
+        settings: Settings,
+        show: Callable[[Finding], None],
+        log: Callable[[str], None] = _ignore,
+        show_gone: Callable[[RecordedFile], None] = _ignore,
+    ) -> None:
+        self._runtime = runtime
+        self._settings = settings
+        self._show = show
+        self._show_gone = show_gone
+        self._progress = ProgressLog(runtime, log)
+        self._lists = ReplicaLists(runtime, settings.key, settings.patience)
+        self._lane = runtime.threads.lane("rebuild")  # of the catalog
+        self._known = Known()
+        self._catalog: Catalog | None = None
+        self._highest = (FileId(0), Generation(0))  # of the replicas that were seen
+        self._found = 0  # files in the catalog that are to be recorded, roughly
         self.report = Report()
 
     async def run(
-        self, known_below: int | None = None, unknown: Container[int] = (), ending: EndForks = NO_FORKS
+        self, known_below: int | None = None, unknown: range = range(0), ending: EndForks = NO_FORKS
     ) -> Report:
         """
         Run the rebuild and return its Report.  Raises DFSError, before any change, if the cluster is not fit for it.
@@ -245,33 +178,46 @@ class Rebuild:
         :param unknown: the exceptions among those.
         :param ending: the sides that the restore has gone on without.
         """
-        founding = b"" if self._settings.dry_run else await self._new_founding()
-        metadata = LeaderCaller(self._runtime, self._identity, self._settings.meta)
+        metadata = LeaderCaller(self._runtime, self._lists.identity, self._settings.meta)
         try:
-            await self._reach_servers(founding)
-            forks, merge_from = await self._forks(metadata, ending, known_below)
-            self._knew = lambda file_id: file_id < (merge_from or known_below or 0) and file_id not in unknown
-            if known_below:  # so that the leader heals nothing before all have told what they hold
-                await self._tell(metadata, BeginRebuild(FileId(1), Generation(1)))
-            names = Names()
-            composed = await self._survey(names)
-            if not self._settings.dry_run and self.highest[0]:
-                await self._tell(metadata, BeginRebuild(*self.highest, merge_from))
-            await self._recover_all(metadata, names)
-            for first in range(0, len(composed), TOGETHER):
-                some = composed[first : first + TOGETHER]
-                await gather(self._runtime.reactor, (self._recover_list(metadata, names, each) for each in some))
-            if not self._settings.dry_run:
-                has_added = known_below is not None and self.report.verdicts[Verdict.RECOVERED]  # which is a change
-                if forks or has_added or ending.overruled is not None:
-                    await self._tell(metadata, evolve(ending, forks=forks))
-                self.report.forks = len(forks)
-                await self._adopt_all(founding)
+            await self._run(metadata, known_below, unknown, ending)
         except Exception:
             await self._close(metadata)
             raise
         await self._close(metadata)  # not in a finally: one that is dropped with its program awaits nothing
         return self.report
+
+    async def _run(self, metadata: LeaderCaller, known_below: int | None, unknown: range, ending: EndForks) -> None:
+        settings = self._settings
+        founding = b"" if settings.dry_run else await self._new_founding()
+        required = settings.awaited if settings.allow_missing else settings.chunk_servers
+        await self._lists.reach(settings.chunk_servers, required, settings.may_find_none, founding)
+        self.report.servers = [server.name for server in self._lists.servers]
+        self.report.absent = self._lists.absent
+
+        forks, merge_from = await self._forks(metadata, ending, known_below)
+        self._known = Known(merge_from or known_below or 0, unknown)
+        if known_below:  # so that the leader heals nothing before all have told what they hold
+            await self._tell(metadata, BeginRebuild(FileId(1), Generation(1)))
+        if merge_from:  # its ids go on above all replicas, also above those whose footers are not read
+            outline = await self._lists.outline()
+            self._highest = outline.file_id, outline.generation
+
+        catalog = self._catalog = await self._lane.run(Catalog, self._runtime.entropy(64), self._known)
+        await self._fill(metadata, catalog)
+        has_begun = known_below and not merge_from
+        if not settings.dry_run and self._highest[0] and not has_begun:
+            await self._tell(metadata, BeginRebuild(*self._highest, merge_from))
+        await self._recover_all(metadata, catalog)
+        await self._check_known(metadata)
+        self.report.unreadable = sum(server.unreadable for server in self._lists.servers)
+
+        if not settings.dry_run:
+            has_added = known_below is not None and self.report.verdicts[Verdict.RECOVERED]  # which is a change
+            if forks or has_added or ending.overruled is not None:
+                await self._tell(metadata, evolve(ending, forks=forks))
+            self.report.forks = len(forks)
+            await self._adopt_all(founding)
 
     async def _forks(
         self, metadata: LeaderCaller, ending: EndForks, known_below: int | None
@@ -286,7 +232,7 @@ class Rebuild:
         lineage = served.lineage
         given_up = [fork for fork in ending.forks if not contains(lineage, fork.lineage)]
         forks = [*given_up, *(fork for fork in served.open_forks if known_below is None or not fork.has_member)]
-        for server in self._servers:  # it may not have registered yet
+        for server in self._lists.servers:  # it may not have registered yet
             witness = Fork(server.position or Lineage(), server.name)
             is_new = with_witness(served.forks, lineage, witness) != served.forks
             if is_new and not any(evolve(fork, is_given_up=True).settles(witness) for fork in forks):
@@ -304,57 +250,11 @@ class Rebuild:
         return any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms)
 
     async def _close(self, metadata: LeaderCaller) -> None:
-        await self.close()
+        await self._lists.close()
         await metadata.stop()
-
-    async def close(self) -> None:
-        """Close all connections.  :meth:`run` does this by itself."""
-        for server in self._servers:
-            server.close()
-        await self._pool.stop()
-
-    # ---- backups of the metadata, which are read while there is none
-
-    async def find_backups(self) -> list[Candidate]:
-        """The metadata backups that the chunk servers hold, oldest first.  Raises DFSError."""
-        await self._reach_servers(b"")
-        backups = []
-        async for candidate in self._candidates(counting=True):
-            if candidate.part == BACKUP_PART and not candidate.rival:
-                backups.append(candidate)
-            elif candidate.copies > 1 and not candidate.rival:
-                self.copies[candidate.file_id] = candidate.copies
-        return backups
-
-    @property
-    def founding(self) -> bytes:
-        """The founding id that the chunk servers report, or b"" if none has registered yet."""
-        return max((server.founding for server in self._servers), default=b"")
-
-    async def answers(self, name: str, address: str) -> bool:
-        """Whether a further chunk server of the same cluster is there."""
-        server = Server(self._runtime, self._identity, address, min(5.0, self._settings.patience))
-        with suppress(DFSError):
-            await server.page(bytes(12))
-        server.close()
-        return server.name == name and server.founding == (self.founding or server.founding)
-
-    async def read_chunk(self, file_id: FileId, chunk: CommittedChunk) -> bytes:
-        """Of a backup.  Raises BadBackup."""
-        shards: dict[int, dict[int, bytes]] = {}  # by the number of data shards, and by position
-        for server, held in self._backups.get((file_id, chunk.index), ()):
-            if held.generation != chunk.generation or not (is_shard(held.index) or held.sha256 == chunk.sha256):
-                continue
-            with suppress(DFSError):  # another replica may do
-                data = await self._read(server, held)
-                if not is_shard(held.index):
-                    return data
-                found = shards.setdefault(data_of(held.index), {})
-                found[position_of(held.index)] = data
-                if len(found) == data_of(held.index):
-                    decoded: bytes = await self._runtime.threads.run(_decoded, found, chunk.length)
-                    return decoded
-        raise BadBackup("has a chunk that cannot be read")
+        if self._catalog is not None:
+            await self._lane.run(self._catalog.close)
+        await self._lane.stop()
 
     # ---- who is there
 
@@ -370,7 +270,7 @@ class Rebuild:
         while not found:
             for address in self._settings.meta:
                 try:
-                    connection = await connect(self._runtime, address, self._identity, Purpose.CONTROL)
+                    connection = await connect(self._runtime, address, self._lists.identity, Purpose.CONTROL)
                 except DFSError as error:
                     why = error
                     continue
@@ -388,141 +288,164 @@ class Rebuild:
             raise WrongCluster(f"{' and '.join(found.values())} belong to different clusters of this key")
         return next(iter(found))
 
-    async def _reach_servers(self, founding: bytes) -> None:
-        """
-        Connect to the chunk servers.  Raises Unavailable if a required one does not answer, and WrongCluster if they
-        belong to different clusters.
-        """
-        for address in self._settings.chunk_servers:
-            server = Server(self._runtime, self._identity, address, self._settings.patience)
-            try:
-                await server.page(bytes(12))
-            except DFSError as error:
-                is_needed = address in self._settings.awaited or not self._settings.allow_missing
-                if error.advice is Advice.FAIL or is_needed:
-                    raise Unavailable(
-                        f"the chunk server at {address} does not answer: {error.message}",
-                        "start it, or go on without it (--allow-missing) and run the command again when it is back",
-                    ) from error
-                self.report.absent.append(address)
-                continue
-            self._servers.append(server)
-        self.report.servers = [server.name for server in self._servers]
-        if not self._servers and not self._settings.may_find_none:
-            raise Unavailable("no chunk server answers", "name them with --chunk-servers")
-        former = {server.founding for server in self._servers} - {b"", founding}
-        if len(former) > 1:
-            told = ", ".join(f"{server.name} of {server.founding.hex() or 'none'}" for server in self._servers)
-            raise WrongCluster(f"the chunk servers belong to different clusters of this key ({told})")
-
     # ---- what they hold
 
-    async def _survey(self, names: Names) -> list[Composition]:
-        """The first pass: who has which name, and what composed files are made of."""
-        digests: dict[FileId, bytes] = {}
-        async for candidate in self._candidates(counting=True):
-            names.note(candidate)
-            if candidate.whole and not candidate.rival:
-                digests[candidate.file_id] = candidate.digest
-        self.whole = digests
-        composed = list(compositions(self._recipes, digests))
-        composed = [each for each in composed if not all(self._knew(file.content) for file in each.files)]
-        for each in composed:
-            for file in each.files:
-                names.note(file.candidate)
-            self._nameless.update(file.content for file in each.files if not file.shortage)
-            for content, page in each.pages:
-                self._nameless.update([content, *(row.content for row in page.rows if row.nameless)])
-                for row in page.rows:
-                    self._shown[row.content] = max(row.length, self._shown.get(row.content, 0))
-        return composed
+    async def _fill(self, metadata: LeaderCaller, catalog: Catalog) -> None:
+        """Fill the catalog with the files that the metadata may lack, and with all that decides how they come back."""
+        first = await self._find_oldest_lost(metadata, catalog) if self._known.below else 0
+        if first is not None:  # any newer file may have its name
+            await self._read_footers(catalog, range(first, ALL_IDS.stop))
 
-    async def _read_recipe(self, server: Server, replica: DescribedReplica) -> None:
-        """
-        Read the recipe in a replica, if it holds a new one.  A recipe counts only if it matches the replica's label.
-        """
-        held, label = replica.held, replica.description.label.name if replica.description else ""
-        part = parse_label_name(label)[1]
-        if part is None or part.number or held.file_id in self._recipes or held.length > MIN_CHUNK_SIZE:
+        try:
+            async for lists in self._pages(catalog.new_lists()):
+                for extents in lists if self._known.below else ():
+                    await self._read_older_rows(metadata, catalog, extents)
+        except UnknownRequest:  # a leader of 0.5.0 does not tell where the older recipes are
+            await self._read_footers(catalog, range(ALL_IDS.stop if first is None else first))
+
+        async for lists in self._pages(catalog.new_lists()):
+            for extents in lists:
+                await self._lane.run(catalog.compose, extents)
+
+    async def _find_oldest_lost(self, metadata: LeaderCaller, catalog: Catalog) -> int | None:
+        """The id of the oldest whole file that the metadata lacks, if there is one.  Older files that it does not
+        account for, such as uploads that never ended, go into the catalog."""
+        oldest = None
+        async for file in self._compared(metadata, range(self._known.first_unknown, ALL_IDS.stop)):
+            if oldest is None and file.needs_footers:
+                found = await self._read_file(catalog, file.file_id, len(file.rows))
+                is_whole = any(each.whole and each.part != BACKUP_PART for each in found)
+                if is_whole and file.recorded is None and not self._known(file.file_id):
+                    oldest = file.file_id
+        return oldest
+
+    async def _check_known(self, metadata: LeaderCaller) -> None:
+        """Go over the files below all that the metadata may lack.  Only backups are recovered among those."""
+        if not self._known.first_unknown:
             return
-        try:
-            recipe = recipe_codec.decode(await self._read(server, held))
-        except (DFSError, Malformed):
-            return  # another replica may do; else the second pass reports it
-        if label == label_name(recipe.file.name, PartKey(recipe.file.file_id, 0, sha256=held.sha256)):
-            self._recipes[held.file_id] = recipe
+        async for file in self._compared(metadata, range(self._known.first_unknown)):
+            if file.recorded is None:
+                async for footers in self._footers_of(file.file_id, len(file.rows)):
+                    for candidate in footers.files:
+                        if candidate.part == BACKUP_PART:
+                            await self._recover_backup(metadata, candidate)
 
-    async def _read(self, server: Server, held: HeldReplica) -> bytes:
-        found = MemoryDestination(0, held.length)
-        sink = ChunkSink(self._runtime.threads, found, Expected(server.name, 0, held.length, held.length, held.sha256))
-        connection = await self._pool.acquire(server.address)
-        try:
-            request = GetChunk(held.file_id, held.index, held.generation, 0, held.length)
-            sink.attach((await connection.open_get(request, sink, CALL_TIMEOUT))[1])
-            await sink.finished()
-        except Exception:
-            self._pool.release(connection)
-            raise
-        self._pool.release(connection)
-        return bytes(found.data)
+    async def _compared(self, metadata: LeaderCaller, ids: range) -> AsyncIterator[ComparedFile]:
+        """Compare these files with the indexes, and show those that are gone."""
+        count = 0
+        async for file in compared_files(partial(self._tell, metadata), self._lists, ids):
+            if file.recorded is not None and file.is_gone:
+                self._show_gone(file.recorded)
+            count += 1
+            self._progress.report("files compared with the disks' indexes", count, 0)
+            yield file
 
-    async def _candidates(self, counting: bool = False) -> AsyncIterator[Candidate]:
-        """Every file, in the order of ids."""
-        histories, current = None, FileId(0)
-        async for file_id, index, replicas in self._merged(counting):
-            if histories is not None and file_id != current:
-                for candidate in histories.finish():
-                    yield candidate
-                histories = None
-            if histories is None:
-                histories, current = Histories(file_id), file_id
-            histories.add(index, replicas)
-            if counting:
-                highest = max(replica.held.generation for replica in replicas)
-                self.highest = (max(file_id, self.highest[0]), max(highest, self.highest[1]))
-        if histories is not None:
-            for candidate in histories.finish():
-                yield candidate
+    async def _read_older_rows(self, metadata: LeaderCaller, catalog: Catalog, extents: int) -> None:
+        """A new recipe may build on older ones, and show older content.  Read the footers of just those."""
+        first_row: int | None = 0
+        while first_row is not None:
+            page = await self._tell(metadata, ListRecipes(extents, first_row))
+            if not isinstance(page, RecipePage):
+                raise BadRequest("the metadata does not list its recipes")
+            for file_id in await self._lane.run(catalog.lacking, page.contents):
+                await self._read_file(catalog, file_id)
+            first_row = page.next_row
+        for file_id in await self._lane.run(catalog.lacking_content, extents):
+            await self._read_file(catalog, file_id)
 
-    async def _merged(self, counting: bool) -> AsyncIterator[tuple[FileId, int, list[DescribedReplica]]]:
-        """Every chunk with its replicas at all servers."""
-        cursors = [_Cursor(server) for server in self._servers]
-        left = list(cursors)
-        while True:
-            filled = await gather(self._runtime.reactor, (cursor.fill() for cursor in left))
-            left = [cursor for cursor, more in zip(left, filled, strict=True) if more]
-            if not left:
-                break
-            while all(cursor.rows for cursor in left):
-                position = min(cursor.position for cursor in left)
-                found = [(cursor.server, replica) for cursor in left for replica in cursor.take(position)]
-                for server, replica in found if counting else ():
-                    await self._read_recipe(server, replica)
-                    if _is_of_backup(replica):
-                        chunk = replica.held.file_id, chunk_of(replica.held.index)
-                        self._backups.setdefault(chunk, []).append((server, replica.held))
-                yield FileId(position[0]), position[1], [replica for _, replica in found]
-        if counting:
-            self.report.unreadable = sum(cursor.unreadable for cursor in cursors)
+    def _footers_of(self, file_id: int, replicas: int = FOOTER_PAGE) -> AsyncIterator[Footers]:
+        return self._lists.footers(range(file_id, file_id + 1), min(replicas, FOOTER_PAGE))
+
+    async def _read_file(self, catalog: Catalog, file_id: int, replicas: int = FOOTER_PAGE) -> list[Candidate]:
+        """Add one file to the catalog.  Returns it, with its rivals."""
+        found: list[Candidate] = []
+        async for footers in self._footers_of(file_id, replicas):
+            await self._note(catalog, footers)
+            found += footers.files
+        return found
+
+    async def _read_footers(self, catalog: Catalog, ids: range) -> None:
+        done = 0
+        async for footers in self._lists.footers(ids):
+            await self._note(catalog, footers)
+            done += len(footers.replicas)
+            remaining = sum(server.remaining for server in self._lists.servers)
+            self._progress.report("copies and shards read from the disks", done, done + remaining if remaining else 0)
+
+    async def _note(self, catalog: Catalog, footers: Footers) -> None:
+        """Add files to the catalog, and the recipes among their replicas."""
+        holders: dict[FileId, list[tuple[Server, DescribedReplica]]] = {}
+        for server, replica in footers.replicas:
+            held = replica.held
+            self._highest = max(held.file_id, self._highest[0]), max(held.generation, self._highest[1])
+            part = parse_label_name(replica.description.label.name)[1] if replica.description else None
+            if part is not None and not part.number and held.length <= MIN_CHUNK_SIZE:
+                holders.setdefault(held.file_id, []).append((server, replica))
+
+        recipes = []
+        contents = list(holders)
+        for first in range(0, len(contents), TOGETHER):
+            some = contents[first : first + TOGETHER]
+            found = await gather(self._runtime.reactor, (self._read_recipe(holders[content]) for content in some))
+            recipes += [(content, recipe) for content, recipe in zip(some, found, strict=True) if recipe is not None]
+
+        await self._lane.run(catalog.add, footers.files, recipes)
+        self._found += sum(not self._known(file.file_id) for file in footers.files)
+
+    async def _read_recipe(self, replicas: Sequence[tuple[Server, DescribedReplica]]) -> Recipe | None:
+        """Read a recipe from the first replica that is sound.  It counts only if it matches that replica's label."""
+        for server, replica in replicas:
+            try:
+                recipe = recipe_codec.decode(await self._lists.read(server, replica.held))
+            except (DFSError, Malformed):
+                continue  # if no other replica does, its file is reported as incomplete
+            expected = label_name(recipe.file.name, PartKey(recipe.file.file_id, 0, sha256=replica.held.sha256))
+            if replica.description is not None and replica.description.label.name == expected:
+                return recipe
+        return None
+
+    async def _pages(self, items: Iterator[Item], size: int = PAGE) -> AsyncIterator[list[Item]]:
+        """Take items from an iterator of the catalog, on its lane."""
+        while page := await self._lane.run(list, islice(items, size)):
+            yield page
 
     # ---- what is recorded
 
-    async def _recover_all(self, metadata: LeaderCaller, names: Names) -> None:
-        batch: list[Candidate] = []
-        async for candidate in self._candidates():
-            if candidate.part == BACKUP_PART:
-                await self._recover_backup(metadata, candidate)
-            if candidate.part == BACKUP_PART or self._knew(candidate.file_id):
+    async def _recover_all(self, metadata: LeaderCaller, catalog: Catalog) -> None:
+        done = 0
+        async for page in self._pages(catalog.plain_files()):
+            files = await self._still_held(page)
+            for file in files:
+                if file.candidate.part == BACKUP_PART:
+                    await self._recover_backup(metadata, file.candidate)
+            files = [file for file in files if file.candidate.part != BACKUP_PART]
+            for first in range(0, len(files), TOGETHER):
+                await self._recover_some(metadata, files[first : first + TOGETHER])
+            done += len(page)
+            self._progress.report("files recorded", done, max(done, self._found))
+
+        async for lists in self._pages(catalog.composed_files(), TOGETHER):
+            await gather(self._runtime.reactor, (self._recover_list(metadata, each) for each in lists))
+
+    async def _still_held(self, files: Sequence[PlainFile]) -> Sequence[PlainFile]:
+        """The same files as the indexes have them now.  Hours may have passed since their footers were read, and a file
+        that a client has deleted meanwhile must not return."""
+        whole = {file.candidate.file_id for file in files if file.candidate.whole}
+        if not whole or self._settings.dry_run:
+            return files
+        indexed = self._lists.indexed_files(range(min(whole), max(whole) + 1))
+        held = {file_id: rows async for file_id, rows in indexed if file_id in whole}
+
+        left = []
+        for file in files:
+            candidate = file.candidate
+            if candidate.whole and candidate.file_id not in held:
                 continue
-            if candidate.file_id in self._recipes and candidate.file_id not in self._nameless:
-                continue  # a recipe of a former state, or of a file that is not whole
-            if self._shown.get(candidate.file_id) == candidate.size and names.name_of(candidate)[1]:
-                self._nameless.add(candidate.file_id)  # such as the beginning of an appended file
-            batch.append(candidate)
-            if len(batch) == TOGETHER:
-                await self._recover_some(metadata, names, batch)
-                batch = []
-        await self._recover_some(metadata, names, batch)
+            generations = {chunk.index: chunk.generation for chunk in candidate.chunks}
+            if missing := missing_chunks(generations, held.get(candidate.file_id, ())):
+                candidate = evolve(candidate, whole=False, chunks=(), missing=tuple(missing[:MOST_TOLD]))
+            left.append(evolve(file, candidate=candidate))
+        return left
 
     async def _recover_backup(self, metadata: LeaderCaller, candidate: Candidate) -> None:
         """
@@ -533,12 +456,12 @@ class Rebuild:
             with suppress(FileExists, FileNotFound, BadRequest):
                 await self._record(metadata, candidate, candidate.name)
 
-    async def _recover_some(self, metadata: LeaderCaller, names: Names, batch: Sequence[Candidate]) -> None:
-        work = (self._recover(metadata, names, candidate) for candidate in batch)
-        for finding, candidate in zip(await gather(self._runtime.reactor, work), batch, strict=True):
+    async def _recover_some(self, metadata: LeaderCaller, files: Sequence[PlainFile]) -> None:
+        work = (self._recover(metadata, file) for file in files)
+        for finding, file in zip(await gather(self._runtime.reactor, work), files, strict=True):
             is_back = finding.verdict not in (Verdict.INCOMPLETE, Verdict.REFUSED)
-            self.report.chunks += len(candidate.chunks) if is_back else 0
-            if candidate.file_id not in self._nameless or finding.contradictions or not is_back:
+            self.report.chunks += len(file.candidate.chunks) if is_back else 0
+            if not file.is_nameless or finding.contradictions or not is_back:
                 self._count(finding)
 
     def _count(self, finding: Finding) -> None:
@@ -548,27 +471,26 @@ class Rebuild:
             self.report.bytes += finding.size
         self._show(finding)
 
-    async def _recover_list(self, metadata: LeaderCaller, names: Names, composition: Composition) -> None:
+    async def _recover_list(self, metadata: LeaderCaller, composed: ComposedFiles) -> None:
         """Recover the files of a composition, each after the extent rows that it uses."""
-        pages = list(reversed(composition.pages))
+        pages = list(reversed(composed.composition.pages))
 
         async def record(file: ComposedFile, name: str) -> bool:
             while pages and pages[-1][1].first_row < file.recipe.count:
-                content, page = pages[-1]
-                rows = tuple(evolve(row, nameless=row.content in self._nameless) for row in page.rows)
-                await self._tell(metadata, RecoverRecipe(content, evolve(page, rows=rows), ""))
+                await self._tell(metadata, RecoverRecipe(*pages[-1], ""))
                 pages.pop()
             return await self._tell(metadata, RecoverRecipe(file.content, file.recipe, name)) == Recovered(True)
 
-        for file in composition.files:
+        for file, naming in zip(composed.composition.files, composed.namings, strict=True):
             own = file.candidate
             if file.shortage:
                 self._count(Finding(Verdict.INCOMPLETE, own.file_id, own.name, own.size, file.shortage))
             else:
-                self._count(await self._name(own, *names.name_of(own), partial(record, file)))
+                self._count(await self._name(own, *naming, partial(record, file)))
 
-    async def _recover(self, metadata: LeaderCaller, names: Names, candidate: Candidate) -> Finding:
+    async def _recover(self, metadata: LeaderCaller, file: PlainFile) -> Finding:
         """Record one file, under its own name or else under its ``lost_name``."""
+        candidate = file.candidate
         file_id, told = candidate.file_id, candidate.contradictions
         if not candidate.whole:
             own = candidate.name or lost_name(candidate)
@@ -577,8 +499,8 @@ class Rebuild:
             own = candidate.name or lost_name(candidate)
             sentence = f"{candidate.rival!r}, of another history of the metadata, has the same file id: kept, not named"
             return Finding(Verdict.REFUSED, file_id, own, candidate.size, sentence, told)
-        name, why = names.name_of(candidate)
-        if file_id in self._nameless:
+        name, why = file.naming
+        if file.is_nameless:
             name, why = lost_name(candidate), "a part of a composed file"
         elif candidate.is_recipe:
             return Finding(Verdict.INCOMPLETE, file_id, candidate.name, 0, "a recipe of it cannot be read", told)
@@ -638,7 +560,7 @@ class Rebuild:
 
     async def _adopt_all(self, founding: bytes) -> None:
         """Have each server leave the lost cluster; those that did already, or never belonged to one, stay."""
-        for server in self._servers:
+        for server in self._lists.servers:
             if server.founding in (b"", founding):
                 continue
             if not isinstance(await server.ask(AdoptCluster(server.founding, founding)), Done):

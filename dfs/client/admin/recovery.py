@@ -30,6 +30,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from typing import Protocol
 
 from attrs import evolve, frozen
 
@@ -90,7 +91,6 @@ class Candidate:
     part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
     properties: Properties | None = None  # as far as its labels keep them
     shards: tuple[FoundShards, ...] = ()
-    copies: int = 1  # as many as were found, up to the default
 
     @property
     def is_recipe(self) -> bool:
@@ -205,7 +205,6 @@ class Assembly:
             part=part,
             properties=self._properties,
             shards=tuple(self._found) if whole else (),
-            copies=min(self._copies, DEFAULT_COPIES),
         )
 
     def _count(self, label: Label) -> int | None:
@@ -236,7 +235,7 @@ class Histories:
     """Everything that is held under one file id, apart by the histories that issued it."""
 
     def __init__(self, file_id: FileId) -> None:
-        self._file_id = file_id
+        self.file_id = file_id
         self._assemblies: dict[int, Assembly] = {}
 
     def add(self, index: int, replicas: Sequence[DescribedReplica]) -> None:
@@ -246,7 +245,7 @@ class Histories:
             apart.setdefault(replica.held.generation >> HISTORY_SHIFT, []).append(replica)
         for history, some in apart.items():
             if history not in self._assemblies:
-                self._assemblies[history] = Assembly(self._file_id)
+                self._assemblies[history] = Assembly(self.file_id)
             self._assemblies[history].add(index, some)
 
     def finish(self) -> list[Candidate]:
@@ -278,16 +277,24 @@ def _gaps(good: set[int], count: int) -> tuple[int, ...]:
     return tuple(found)
 
 
-class Names:
-    """Which file has which name: a few hundred bytes of memory a file."""
+class NewestIds(Protocol):
+    """The id of the newest file of each name."""
 
-    def __init__(self) -> None:
-        self._newest: dict[str, FileId] = {}
+    def get(self, name: str, /) -> FileId | None: ...
+
+    def __setitem__(self, name: str, file_id: FileId, /) -> None: ...
+
+
+class Names:
+    """Which file has which name."""
+
+    def __init__(self, newest: NewestIds) -> None:
+        self._newest = newest
 
     def note(self, candidate: Candidate) -> None:
         """Every file, whole or not, before the first question."""
         if candidate.name and not candidate.rival and candidate.part is None:
-            self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name, FileId(0)))
+            self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name) or FileId(0))
 
     def name_of(self, candidate: Candidate) -> tuple[str, str]:
         """The name under which to recover a file, and the reason if that is not its own."""
@@ -295,7 +302,7 @@ class Names:
             return lost_name(candidate), "no replica names it (stored by an older version); its end is taken on trust"
         if (part := candidate.part) is not None:
             return lost_name(candidate), f"part {part.number} of upload {part.owner:016x}; no whole file shows it"
-        newest = self._newest.get(candidate.name, candidate.file_id)  # it may have come since they were noted
+        newest = self._newest.get(candidate.name) or candidate.file_id
         if newest > candidate.file_id:
             return lost_name(candidate), f"a newer file has the name {candidate.name!r}: {newest:016x}"
         return candidate.name, ""

@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import multipart
+from dfs.metaserver.tables import multipart, schema
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
+from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.rights.judge import Principal
+from dfs.protocol.values import FileId
 
 Answer = TypeVar("Answer")
 
@@ -59,6 +62,10 @@ class MultipartRequests:
         self._leading()
         return await self._database.read(multipart.next_recipe, request.name)
 
+    async def list_recipes(self, request: m.ListRecipes) -> m.RecipePage:
+        self._leading()
+        return await self._database.read(_recipes_of_list, request.extents, request.first_row)
+
     async def recover_recipe(self, request: m.RecoverRecipe) -> m.Recovered:
         self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
@@ -68,3 +75,9 @@ class MultipartRequests:
         leader = self._leading()
         await full_disks.check_members(leader)
         return await self._database.propose(filled(command, request, wall_ms=self._services.wall_ms()), answer)
+
+
+def _recipes_of_list(store: IKeyValueStore, extents: int, first_row: int) -> m.RecipePage:
+    parts = schema.PARTS.page(store, RECIPE_ROWS, extents, start=(extents, first_row))
+    next_row = parts[-1][0] + 1 if len(parts) == RECIPE_ROWS else None
+    return m.RecipePage(tuple(FileId(part.content) for _, part in parts), next_row)

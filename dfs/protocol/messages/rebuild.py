@@ -5,11 +5,12 @@ Whoever asks holds the cluster's key and speaks as a metadata server: an operato
 
 from __future__ import annotations
 
+import struct
 from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_RECOVERED, MAX_REPLICA_PAGE
+from dfs.protocol.limits import MAX_INDEX_PAGE, MAX_RECOVERED, MAX_REPLICA_PAGE
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.chunks import HeldReplica
 from dfs.protocol.messages.files import CommittedChunk
@@ -20,10 +21,12 @@ from dfs.protocol.values import Description, FileId, Generation, Name, NodeName,
 @record
 class ListReplicas:
     """A page of what a chunk server holds: at most ``limit`` replicas with (file_id, index) above ``after``, 12 bytes
-    as in an Inventory; a page may pass the limit by the generations of one chunk."""
+    as in an Inventory; a page may pass the limit by the generations of one chunk.  Each replica costs the server
+    a read of its footer.  It lists none above ``upto``."""
 
     after: Position
     limit: U16
+    upto: Annotated[Position | None, Since(8)] = None
 
 
 @record
@@ -41,7 +44,8 @@ class DescribedReplica:
 class ReplicaPage:
     """``upto`` is the last position that the page covers, 12 x ff at the end.  ``founding`` is that of the cluster that
     the server stays with, b"" before its first; ``unreadable`` counts replicas left out, whose footer was not read.
-    ``position`` is the one that the server would register with."""
+    ``position`` is the one that the server would register with.  ``remaining`` counts the replicas behind this page,
+    unless the request had an end."""
 
     node: NodeName
     founding: Annotated[bytes, Blob(32)]
@@ -49,6 +53,28 @@ class ReplicaPage:
     replicas: Annotated[tuple[DescribedReplica, ...], AtMost(MAX_REPLICA_PAGE)]
     unreadable: U32
     position: Annotated[Lineage | None, Since(7)] = None
+    remaining: Annotated[U64, Since(8)] = 0
+
+
+INDEX_ROW = struct.Struct(">QIQIQ")
+"""A replica in an IndexPage: file id, index, generation, length, and the number of its add."""
+
+
+@record
+class ListIndex:
+    """As ListReplicas, but from the server's memory.  No footer is read, so a replica that is listed may be gone."""
+
+    after: Position
+    upto: Position
+    limit: U16
+
+
+@record
+class IndexPage:
+    """``upto`` is the last position that the page covers.  ``rows`` has an INDEX_ROW for each replica, in order."""
+
+    upto: Position
+    rows: Annotated[bytes, Blob(INDEX_ROW.size * MAX_INDEX_PAGE)]
 
 
 @record

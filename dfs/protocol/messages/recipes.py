@@ -61,4 +61,20 @@ class RecoverRecipe:
     name: Name
 
 
+@record
+class ListRecipes:
+    """The recipes that the metadata keeps for the rows of a list, from ``first_row`` on."""
+
+    extents: U64
+    first_row: U32
+
+
+@record
+class RecipePage:
+    """The ids of their content.  ``next_row`` is where the next page begins, or None at the end."""
+
+    contents: Annotated[tuple[FileId, ...], AtMost(RECIPE_ROWS)]
+    next_row: U32 | None
+
+
 recipe_codec = Codec(Recipe, version=1)

@@ -4,8 +4,8 @@ from itertools import permutations, product
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.lineage import Lineage
-from dfs.serve.bases import Reason, choose_base
+from dfs.protocol.lineage import Lineage, Run
+from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_rivals
 from dfs.serve.clones import Clone, goes_before
 from dfs.serve.test.histories import STATES
 
@@ -32,6 +32,35 @@ class BaseTests(SynchronousTestCase):
         for state in STATES:
             self.assertEqual(choose_base([None, state.lineage], Lineage()).index, 0)
             self.assertEqual(choose_base([None, state.lineage], state.lineage.position()).index, 1)
+
+
+class SearchTests(SynchronousTestCase):
+    """How far down the search for backups has to go."""
+
+    FIRST = Run(1, index=1, changes=1, first_id=1)
+    SERVED = Run(2, index=20, changes=10, first_id=100)
+    OTHER = Run(3, index=20, changes=10, first_id=101)
+
+    def test_after_a_backup(self):
+        """A better backup has a higher id, unless this one is of a run that has only skipped ids."""
+        for position, expected in (
+            (None, 5000),
+            (Lineage((self.FIRST, self.OTHER), changes=11), 5000),
+            (Lineage((self.FIRST, self.OTHER), changes=10), 101),
+        ):
+            self.assertEqual(first_id_after_backup(position, 5000), expected)
+
+    def test_rivals(self):
+        """The search goes below a base only if that has left the branch which this machine has served."""
+        served = Lineage((self.FIRST, self.SERVED), changes=15)
+        for lineage, position, expected in (
+            (None, served, 5000),
+            (served, served, 5000),
+            (Lineage((self.FIRST, self.SERVED), changes=12), served, 5000),
+            (Lineage((self.FIRST, self.OTHER), changes=12), served, 100),
+            (Lineage((self.FIRST, self.OTHER), changes=12), Lineage(), 5000),
+        ):
+            self.assertEqual(first_id_of_rivals(lineage, 5000, position), expected)
 
 
 class CloneTests(SynchronousTestCase):

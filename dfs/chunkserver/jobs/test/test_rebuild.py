@@ -13,6 +13,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import SyncFailed
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Forbidden, WrongCluster
+from dfs.protocol.messages.rebuild import INDEX_ROW
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import label_evidence
 from dfs.protocol.values import Description, GrantKind, Label, Purpose
@@ -20,6 +21,10 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 FORMER, NEW = b"f" * 16, b"n" * 16
 START, END = bytes(12), b"\xff" * 12
+
+
+def place(file_id: int) -> bytes:
+    return file_id.to_bytes(8) + bytes(4)
 
 
 class RebuildingTests(SynchronousTestCase):
@@ -76,9 +81,31 @@ class RebuildingTests(SynchronousTestCase):
         self.assertEqual(named, [*((n, f"file-{n}") for n in range(1, 6)), (6, "")])
         self.assertEqual(found[0].held.sha256, sha256_of(content_of(101)))
 
+    def test_page_with_an_end(self) -> None:
+        """No footer behind the end is read, and a page without an end tells how many replicas follow."""
+        for file_id in range(1, 6):
+            self.put(file_id, Label(f"file-{file_id}", None, 1 << 20, 3))
+        page = self.ask(m.ListReplicas(place(1), 10, place(3)))
+        self.assertEqual(([each.held.file_id for each in page.replicas], page.upto), ([2, 3], place(3)))
+        self.assertEqual(self.page(limit=2).remaining, 3)
+
+    def test_index(self) -> None:
+        """The index lists what the footers do, within its limit and its end."""
+        for file_id in range(1, 6):
+            self.put(file_id, Label(f"file-{file_id}", None, 1 << 20, 3))
+        held = [each.held for each in self.page().replicas]
+        rows = [INDEX_ROW.pack(each.file_id, each.index, each.generation, each.length, each.number) for each in held]
+        for request, upto, listed in (
+            (m.ListIndex(START, END, 10), END, rows),
+            (m.ListIndex(place(1), END, 2), place(3), rows[1:3]),
+            (m.ListIndex(place(2), place(4), 10), place(4), rows[2:4]),
+        ):
+            self.assertEqual(self.ask(request), m.IndexPage(upto, b"".join(listed)))
+        self.assertRaises(BadRequest, self.ask, m.ListIndex(START, END, 0))
+
     def test_only_who_proves_the_key(self) -> None:
         """Names are told, and clusters left, on the word of nobody but a holder of the key."""
-        for request in (m.ListReplicas(START, 10), m.AdoptCluster(FORMER, NEW)):
+        for request in (m.ListReplicas(START, 10), m.ListIndex(START, END, 10), m.AdoptCluster(FORMER, NEW)):
             with self.assertRaises(Forbidden):
                 self.ask(request, trusted=False)
 

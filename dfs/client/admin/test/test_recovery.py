@@ -119,7 +119,7 @@ class ChoiceTests(SynchronousTestCase):
     def test_names(self) -> None:
         """The newest file of a name has it, whole or not; the others are kept apart by their id, and so is what has no
         name; nothing is dropped."""
-        names = Names()
+        names = Names({})
         old = judged([replica(0, last=True)], file_id=5)
         cut = judged([replica(0)], file_id=9)
         nameless = judged([replica(0, label=None)], file_id=6)
@@ -134,7 +134,7 @@ class ChoiceTests(SynchronousTestCase):
 
     def test_a_name_that_came_later(self) -> None:
         """A file that came between the two looks at a cluster in use has its own name."""
-        names = Names()
+        names = Names({})
         names.note(judged([replica(0, last=True)], file_id=5))
         self.assertEqual(names.name_of(judged([replica(0, last=True)], file_id=9)), ("a/b", ""))
         alone = judged([replica(0, label=evolve(LABEL, name="c"), last=True)], file_id=4)
@@ -177,7 +177,7 @@ class HistoryTests(SynchronousTestCase):
             whole, cut = self.of(one, 0, "whole", last=True), self.of(other, 0, "cut")
             found = self.found([cut, whole])
             self.assertEqual([(each.name, each.whole) for each in found], [("whole", True), ("cut", False)])
-        names = Names()
+        names = Names({})
         names.note(found[1])
         older = judged([replica(0, label=evolve(LABEL, name="cut"), last=True)], file_id=3)
         self.assertEqual(names.name_of(older), ("cut", ""))

@@ -16,6 +16,7 @@ from dfs.codec.test.values import values
 from dfs.protocol import messages
 from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest
 from dfs.protocol.limits import MAX_COMMITS, MAX_NODES
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import CommitChunks, GetFile, GetStatus, Lease, Operation, ReplaceChunk
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.health import ReportHealth
@@ -69,6 +70,14 @@ class GoldenTests(SynchronousTestCase):
         ):
             older = wire.encode(wire.request_for_level(request, 7))
             self.assertEqual(wire.encode(request).removeprefix(older).hex(), added)
+
+    def test_lists_of_level_8(self) -> None:
+        """The end of a list of replicas, and the count of those that remain, follow the fields of level 7."""
+        for message, added in (
+            (messages.ListReplicas(bytes(12), 1, b"\1" * 12), "01" * 13),
+            (messages.ReplicaPage("a", b"", bytes(12), (), 0, Lineage(), 2), "0000000000000002"),
+        ):
+            self.assertEqual(wire.encode(message).removeprefix(wire.encode(wire.for_level(message, 7))).hex(), added)
 
     def test_cut_anywhere(self) -> None:
         """A message cut at any byte, or with one byte more, is refused by codec and declaration (S43)."""

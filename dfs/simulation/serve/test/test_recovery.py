@@ -106,6 +106,21 @@ class ServeCase(SynchronousTestCase):
         others = (path for path, name in folders if name.startswith(SET_ASIDE) and f"{path}/{name}" not in harmless)
         return list(dict.fromkeys(others))
 
+    def damaged_behind_a_backup(self, nas, *paths):
+        """Their logs lack the first entries, and reach back to the backup.  Returns the files, one of them renamed."""
+        raft = MetaConfig.raft
+        self.patch(MetaConfig, "raft", lambda self: raft(evolve(self, trailing_entries=40, sync_interval=1.0)))
+        self.boot(nas, *nas.drives)
+        for number in range(40):
+            self.ask(lambda client, number=number: client.folders.set_quota("files/", (1 << 30) + number))
+        self.ask(lambda client: client.backups.make())
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
+        self.wait(5.0)
+        nas.kill()
+        for path in paths:
+            note_damage(nas.drives[path].files, f"{ROOT}/{METADATA}", "a page fails its check")
+        return {"files/renamed": b"content"}
+
     def finish(self):
         self.do(self.hunt.finish())
         self.assertEqual((self.hunt.violations, self.logs.failures, self.hunt.operations["last recovery"]), ([], [], 0))
@@ -446,21 +461,6 @@ class RecoveryTests(ServeCase):
             server.startService()
         self.wait()
         self.assertIn("the tables of all members are damaged", nas.told[-1])
-
-    def damaged_behind_a_backup(self, nas, *paths):
-        """Their logs lack the first entries, and reach back to the backup.  Returns the files, one of them renamed."""
-        raft = MetaConfig.raft
-        self.patch(MetaConfig, "raft", lambda self: raft(evolve(self, trailing_entries=40, sync_interval=1.0)))
-        self.boot(nas, *nas.drives)
-        for number in range(40):
-            self.ask(lambda client, number=number: client.folders.set_quota("files/", (1 << 30) + number))
-        self.ask(lambda client: client.backups.make())
-        self.ask(lambda client: client.rename("files/00", "files/renamed"))
-        self.wait(5.0)
-        nas.kill()
-        for path in paths:
-            note_damage(nas.drives[path].files, f"{ROOT}/{METADATA}", "a page fails its check")
-        return {"files/renamed": b"content"}
 
     def check_replay(self, *paths):
         nas = self.machine(len(paths))
