@@ -7,4 +7,5 @@ phantoms   objects that have rows in the tables and in the saved indexes, but no
 segments   what segments without bytes cost a chunk server's memory and reactor
 space      what replacing small objects costs a nearly full disk
 stand_in   the `dfs` command with disks that answer for phantoms, and with counters
+costs      the footers, reads, memory and longest turn of each job, beside phantoms
 """

@@ -166,13 +166,14 @@ class _Counts:
 _COUNTS = _Counts()
 
 
-def read_counts(folder: str) -> dict[Count, int]:
-    """The sums over all processes so far.  The longest turn is that since the last call."""
+def read_counts(folder: str, keeps_longest: bool = False) -> dict[Count, int]:
+    """The sums over all processes so far.  The longest turn is that since the last call that did not keep it."""
     totals = dict.fromkeys(Count, 0)
     for path in Path(folder).glob("*.counts"):
         with path.open("r+b") as file:
             values = memoryview(file.read().ljust(8 * len(Count), b"\0")).cast("Q")
-            os.pwrite(file.fileno(), bytes(8), 8 * Count.LONGEST_TURN_US)
+            if not keeps_longest:
+                os.pwrite(file.fileno(), bytes(8), 8 * Count.LONGEST_TURN_US)
         for count in Count:
             is_sum = count is not Count.LONGEST_TURN_US
             totals[count] = totals[count] + values[count] if is_sum else max(totals[count], values[count])
