@@ -2,6 +2,9 @@
 
 boto3 finds endpoint and credentials, signs, and repeats a request that failed.  A download that breaks off in the
 middle is continued here.
+
+Only what all services offer is needed; test/services.py has their differences.  An answer that lacks something, or
+cannot be parsed, raises BadAnswer, which concerns that one request.
 """
 
 from __future__ import annotations
@@ -13,23 +16,26 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
-from operator import itemgetter
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl, quote, urlencode
 
 import boto3
 import jwt
-from attrs import Factory, frozen
+from attrs import Factory, evolve, frozen
 from botocore import UNSIGNED
 from botocore import exceptions as boto
 from botocore.config import Config
+from botocore.parsers import ResponseParserError
 from botocore.session import Session
 from botocore.utils import parse_timestamp
 from xxhash import xxh3_128
 
+from dfs.client.concurrency import pause
 from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
+from dfs.client.sync.objects import IN_PARTS, recorded_md5
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
@@ -45,7 +51,12 @@ MOST_FAILURES = 32
 
 TOKEN_SECONDS = 3600
 
+WRITE_GAP = 1.0
+"""Seconds between two writes of one key.  R2 and Google Cloud Storage refuse a faster one, and B2 may reorder them."""
+
 CHECKSUM_HEADER = "x-amz-checksum-"
+
+GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs gateway
 
 MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"}
 """Of the buckets of every MinIO.  It shows one behind a proxy that replaces the header Server, as nginx does."""
@@ -54,6 +65,9 @@ KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile wit
 ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
 PADDED = "AWS_SECRET_ACCESS_KEY begins or ends with a space; remove that, unless it belongs to the key"
 BROKEN = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
+UNPARSABLE = (ResponseParserError, LookupError, ValueError, TypeError, AttributeError, OverflowError)
+"""What botocore raises for an answer that is not as its model says."""
+
 HINTS = {
     "InvalidAccessKeyId": f"{ADDRESS}, and {KEYS}",
     "SignatureDoesNotMatch": KEYS,
@@ -73,6 +87,18 @@ class Replaced(Refused):
     """The object is no longer the one that was listed."""
 
 
+class InvalidArgument(Refused):
+    """The service does not take a header or a parameter of the request."""
+
+
+class Garbled(Refused):
+    """The request did not arrive as it was sent.  The same one may succeed later."""
+
+
+class BadAnswer(Garbled):
+    """The answer lacks something, or cannot be parsed."""
+
+
 class ServiceFailed(DFSError):
     """The service failed on one request, however often it was repeated."""
 
@@ -88,7 +114,26 @@ class NotAllowed(Refused):
 
 
 UNSUPPORTED = (Unsupported, NotAllowed)
-BY_CODE = {"NotImplemented": Unsupported, "MethodNotAllowed": NotAllowed, "PreconditionFailed": Replaced}
+BY_CODE: dict[str, type[DFSError]] = {
+    "NotImplemented": Unsupported,
+    "MethodNotAllowed": NotAllowed,
+    "PreconditionFailed": Replaced,
+    "InvalidArgument": InvalidArgument,
+    "BadDigest": Garbled,
+    "XAmzContentSHA256Mismatch": Garbled,
+    "IncompleteBody": Garbled,
+    "RequestTimeout": Garbled,
+    "ClientDisconnect": Garbled,  # R2
+    "ConnectionClosed": Garbled,  # Wasabi
+    "RequestRateLimitExceeded": ServiceFailed,  # Wasabi, with the status 403
+}
+BY_STATUS: dict[int, type[DFSError]] = {
+    401: PermissionDenied,
+    403: PermissionDenied,
+    404: FileNotFound,
+    429: ServiceFailed,
+    501: Unsupported,
+}
 
 UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
 """What comes of a question that the keys may not ask, or that the service does not know."""
@@ -107,23 +152,49 @@ class _Resource:
     credentials: Mapping[str, str] = Factory(dict)
 
 
+class WriteSpacing:
+    """Keeps two writes of one key WRITE_GAP apart.  It remembers only the keys of that time."""
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+        self._free_at: dict[tuple[str, str], float] = {}  # by bucket and key, the earliest first
+
+    def note(self, bucket: str, key: str) -> None:
+        """Remember that a key has just been written."""
+        now = self._reactor.seconds()
+        while self._free_at and self._free_at[oldest := next(iter(self._free_at))] <= now:
+            del self._free_at[oldest]
+        self._free_at.pop((bucket, key), None)
+        self._free_at[bucket, key] = now + WRITE_GAP
+
+    async def wait(self, bucket: str, key: str) -> None:
+        """Wait until a key may be written."""
+        if (free_at := self._free_at.get((bucket, key))) is not None:
+            await pause(self._reactor, max(0.0, free_at - self._reactor.seconds()))
+
+
 class Service:
     """One S3 endpoint.  Creating it blocks, and raises CommandFailed.
 
     :param patience: seconds without an answer after which a request is repeated.
     :ivar now_ms: the time of its last answer, by its own clock.
+    :ivar refuses_tags: it has refused an upload with tags, and taken the same one without.
+    :ivar is_cloudflare: it may be R2, where the ETags of uploads in parts prove nothing, and names that are equal in
+        Unicode's form NFC are one object.
     """
 
     _hints = HINTS
+    is_dfs = is_cloudflare = refuses_tags = False
 
     def __init__(
-        self, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
+        self, reactor: Any, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
     ) -> None:
         self._threads = threads
         self._failures = self.now_ms = 0
         self.is_minio = self.allows_any_origin = False
         self._buckets: dict[str, int | None] | None = None
         self._asking = Lock()
+        self._spacing = WriteSpacing(reactor)
         config = Config(
             connect_timeout=patience, read_timeout=patience, max_pool_connections=pool, signature_version="s3v4",
             # Many services refuse the checksums that boto3 adds by default.  All of them check Content-MD5.
@@ -154,6 +225,7 @@ class Service:
         self.client.meta.events.register("provide-client-params.s3.GetObject", _keep_resource)
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_resource)
         self.client.meta.events.register_first("choose-signer.s3.GetObject", _sign_unless_token)
+        self.client.meta.events.register_last("request-created.s3", _accept_gzip)
         self.client.meta.events.register("after-call.s3", self._note_time)
 
     def _note_time(self, http_response: Any, **_: Any) -> None:
@@ -181,6 +253,21 @@ class Service:
     async def call(self, operation: str, **parameters: Any) -> Any:
         """Make one request.  Raises DFSError."""
         return await self.run(lambda: getattr(self.client, operation)(**parameters))
+
+    async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
+        """Run a function that replaces or deletes an object, WRITE_GAP after the last one for its key."""
+        if self.is_minio or self.is_dfs:
+            return await self.run(function)
+        await self._spacing.wait(at["Bucket"], at["Key"])
+        result = await self.run(function)
+        self._spacing.note(at["Bucket"], at["Key"])
+        return result
+
+    def note_age(self, at: Mapping[str, str], answer: Mapping[str, Any]) -> None:
+        """Delay the next write of an object that an answer shows to be new.  Another process may have written it."""
+        # Both times have whole seconds, so they may differ by one although next to no time has passed.
+        if answer.get("LastModified") and self.now_ms - _time_ms(answer) <= 1000:
+            self._spacing.note(at["Bucket"], at["Key"])
 
     async def document(self, bucket: str, query: Mapping[str, str], most: int, path: str = "") -> bytes:
         """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``most`` bytes."""
@@ -219,12 +306,16 @@ class Service:
     async def host_id(self, bucket: str) -> str:
         """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster.
 
-        Call it first: it also learns whether the service is MinIO."""
+        Call it first: it also learns which kind of service this is."""
         answer = await (self.call("list_objects_v2", Bucket=bucket, MaxKeys=1) if bucket else self.call("list_buckets"))
-        if answer["ResponseMetadata"]["HTTPHeaders"].get("server", "").startswith("MinIO"):
+        server = answer["ResponseMetadata"]["HTTPHeaders"].get("server", "")
+        host_id = str(answer["ResponseMetadata"].get("HostId", ""))
+        self.is_dfs = bool(GATEWAY_ID.fullmatch(host_id))
+        self.is_cloudflare = server == "cloudflare"
+        if server.startswith("MinIO"):
             self.is_minio = True
             self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
-        return str(answer["ResponseMetadata"].get("HostId", ""))
+        return host_id
 
     async def probe_cors(self) -> None:
         """Sets ``allows_any_origin``.  MinIO has one list of origins for all buckets, which S3 does not show."""
@@ -237,7 +328,10 @@ class Service:
         pages: list[Any] = await self.run(list, self.client.get_paginator("list_buckets").paginate())
         self.is_minio |= pages[0].get("Owner") == MINIO_OWNER
         found = [bucket for page in pages for bucket in page.get("Buckets", ())]
-        return {each["Name"]: _time_ms(each, "CreationDate") if "CreationDate" in each else None for each in found}
+        return {
+            required(each, "Name"): _time_ms(each, "CreationDate") if each.get("CreationDate") else None
+            for each in found
+        }
 
     async def identity(self, bucket: str) -> str:
         """Tells a bucket from one of the same name that is at another address, or was made anew.  It is "" if the keys
@@ -259,8 +353,7 @@ class Service:
         except boto.ClientError as error:
             found, status = error.response.get("Error", {}), error.response["ResponseMetadata"]["HTTPStatusCode"]
             code = found.get("Code") or str(status)
-            kinds: dict[int, type[DFSError]] = {401: PermissionDenied, 403: PermissionDenied, 404: FileNotFound}
-            kind = kinds.get(status, ServiceFailed if status >= 500 or status == 429 else Refused)
+            kind = BY_STATUS.get(status, ServiceFailed if status >= 500 else Refused)
             kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
             kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
@@ -273,6 +366,18 @@ class Service:
             raise ServiceFailed(f"{self.url} did not finish its answer: {error}", "run this again") from error
         except boto.BotoCoreError as error:
             raise Refused(" ".join(str(error).split())) from error
+        except DFSError:  # some are a ValueError too
+            raise
+        except UNPARSABLE as error:
+            reason = " ".join(str(error).split())[:200]
+            raise BadAnswer(f"{self.url} sent an answer that cannot be read: {reason}", "run this again") from error
+
+
+def required(answer: Mapping[str, Any], field: str) -> Any:
+    """A field of an answer.  Raises BadAnswer if it is missing."""
+    if answer.get(field) in (None, ""):
+        raise BadAnswer(f"the service's answer has no valid {field}", "run this again")
+    return answer[field]
 
 
 def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
@@ -286,6 +391,13 @@ def _send_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> 
 
 def _keep_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
     context["dfs_resource"] = params.pop("Resource", None)
+    context["dfs_accepts_gzip"] = params.pop("AcceptsGzip", False)
+
+
+def _accept_gzip(request: Any, **_: Any) -> None:
+    """Add the header after the signature, because Google Cloud Storage changes it before it verifies that."""
+    if request.context.get("dfs_accepts_gzip"):
+        request.headers["Accept-Encoding"] = "gzip"
 
 
 def _ask_for_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
@@ -322,18 +434,28 @@ def _send_origin(params: dict[str, Any], **_: Any) -> None:
     params["headers"]["Origin"] = "http://any.invalid"
 
 
-def _timestamp(text: str) -> datetime:
-    """botocore's own parser takes most of the time of a listing."""
-    try:
+def _timestamp(text: str) -> datetime | None:
+    """Parse a time, or return None.  botocore's own parser takes most of the time of a listing."""
+    with suppress(ValueError, OverflowError):
         return datetime.fromisoformat(text) if text.endswith("Z") else parsedate_to_datetime(text)
-    except ValueError:
+    try:
         parsed: datetime = parse_timestamp(text)
-        return parsed
+    except (ValueError, OverflowError, RuntimeError):
+        return None
+    return parsed
 
 
-def _time_ms(listed: dict[str, Any], key: str = "LastModified") -> int:
-    time: datetime = listed[key]
-    return round(time.timestamp() * 1000)
+def _time_ms(listed: Mapping[str, Any], key: str = "LastModified") -> int:
+    moment: datetime = required(listed, key)
+    return round(moment.timestamp() * 1000)
+
+
+def _etag(answer: Mapping[str, Any]) -> str:
+    return str(answer.get("ETag", "")).removeprefix("W/").strip('"')
+
+
+def _key(listed: Mapping[str, Any]) -> str:
+    return str(required(listed, "Key"))
 
 
 def _newness(listed: dict[str, Any]) -> tuple[int, bool, bool]:
@@ -342,6 +464,10 @@ def _newness(listed: dict[str, Any]) -> tuple[int, bool, bool]:
 
 def _md5(data: bytes = b"") -> Any:
     return hashlib.md5(data, usedforsecurity=False)
+
+
+def md5_of(data: bytes) -> bytes:
+    return bytes(_md5(data).digest())
 
 
 @frozen
@@ -380,10 +506,9 @@ class Bucket:
 
         Versions and markers come in two lists.  Where their times cannot tell the order, the version counts.
         """
-        paginator = self.service.client.get_paginator("list_object_versions")
-        pages, best = iter(paginator.paginate(Bucket=self.name, Prefix=self.prefix)), None
-        while (page := await self.service.run(next, pages, None)) is not None:
-            for found in sorted((*page.get("Versions", ()), *page.get("DeleteMarkers", ())), key=itemgetter("Key")):
+        best = None
+        async for page in self._version_pages(self.prefix):
+            for found in sorted((*page.get("Versions", ()), *page.get("DeleteMarkers", ())), key=_key):
                 if best and best["Key"] != found["Key"]:
                     if "Size" in best:
                         yield self._listed(best)
@@ -395,22 +520,43 @@ class Bucket:
 
     async def versions(self, path: str) -> AsyncIterator[Entry]:
         """Yield the versions of one object, newest first, without delete markers."""
-        paginator, key = self.service.client.get_paginator("list_object_versions"), self.prefix + path
-        pages = iter(paginator.paginate(Bucket=self.name, Prefix=key))
-        while (page := await self.service.run(next, pages, None)) is not None:
+        key = self.prefix + path
+        async for page in self._version_pages(key):
             for found in page.get("Versions", ()):
-                if found["Key"] == key:
+                if _key(found) == key:
                     yield self._listed(found)[1]
 
+    async def _version_pages(self, prefix: str) -> AsyncIterator[Any]:
+        """Yield the pages of a listing of versions.  Raises Refused if the service has none as S3 has."""
+        paginator = self.service.client.get_paginator("list_object_versions")
+        pages = iter(paginator.paginate(Bucket=self.name, Prefix=prefix))
+        unlisted = Refused(f"{self.service.url} does not list versions as S3 does", "restore without --at")
+        while True:
+            try:
+                page = await self.service.run(next, pages, None)
+            except Unsupported as error:
+                raise unlisted from error
+            if page is None:
+                return
+            is_cut = page.get("IsTruncated") and not page.get("NextKeyMarker")
+            versions = page.get("Versions", ())
+            is_whole = all(each.get("VersionId") and each.get("LastModified") and "Size" in each for each in versions)
+            if is_cut or not is_whole:
+                raise unlisted
+            yield page
+
     def _listed(self, found: dict[str, Any]) -> tuple[str, Entry]:
-        etag, version = found.get("ETag", "").strip('"'), found.get("VersionId") or ""
-        entry = Entry(found["Size"], _time_ms(found) * 10**6, etag=etag, version=version)
-        return found["Key"].removeprefix(self.prefix), entry
+        """An object of a listing.  A size that is missing is -1, which no file has."""
+        time_ns = _time_ms(found) * 10**6 if found.get("LastModified") else 0
+        entry = Entry(found.get("Size", -1), time_ns, etag=_etag(found), version=found.get("VersionId") or "")
+        return _key(found).removeprefix(self.prefix), entry
 
     async def has_versions(self) -> bool | None:
         """Whether versioning is on.  None if the keys may not ask."""
         try:
             answer = await self.service.call("get_bucket_versioning", Bucket=self.name)
+        except Unsupported:
+            return False
         except UNANSWERED:
             return None
         return bool(answer.get("Status") == "Enabled")
@@ -422,55 +568,127 @@ class Bucket:
         while (page := await self.service.run(next, pages, None)) is not None:
             if "IsTruncated" not in page or (page["IsTruncated"] and not page.get("NextContinuationToken")):
                 raise Refused(f"{self.service.url} does not list objects as S3 does (ListObjectsV2)", ADDRESS)
-            for found in page.get("Contents", ()):
+            for found in sorted(page.get("Contents", ()), key=_key):
                 yield self._listed(found)
 
     async def head(self, path: str, version: str = "") -> Entry:
-        """Look up an object and its headers.  Raises FileNotFound."""
-        found = await self.service.call("head_object", **self.at(path, version))
-        headers, etag = found["ResponseMetadata"]["HTTPHeaders"], found.get("ETag", "").strip('"')
-        return Entry(found.get("ContentLength", 0), etag=etag, headers=headers)
+        """Look up an object and its headers.  A size that is missing is -1.  Raises FileNotFound."""
+        at = self.at(path, version)
+        found = await self.service.call("head_object", **at)
+        if self.service.is_cloudflare and not path.isascii() and not await self._is_spelled_so(path):
+            raise FileNotFound(f"{path} is spelled otherwise at {self.service.url}")
+        self.service.note_age(at, found)
+        headers = found["ResponseMetadata"]["HTTPHeaders"]
+        return Entry(found.get("ContentLength", -1), etag=_etag(found), headers=headers)
 
-    async def send(self, operation: str, path: str, body: bytes, **parameters: Any) -> str:
-        """Upload an object or a part with its MD5, which the service verifies.  Returns the ETag."""
+    async def _is_spelled_so(self, path: str) -> bool:
+        """Whether an object has exactly this name.  R2 finds it under any equal one, and only its listing tells.
+
+        Otherwise a file that is renamed to another spelling would count as copied, and then be deleted."""
+        async for rest, _ in evolve(self, prefix=self.prefix + path)._present():
+            if not rest:
+                return True
+        return False
+
+    async def read(self, path: str, version: str = "") -> tuple[bytes, Entry]:
+        """Fetch a small object whole.  Its time has whole seconds, or is 0.  Raises FileNotFound."""
+        at = self.at(path, version)
+
+        def read() -> tuple[bytes, Any]:
+            answer = self.service.client.get_object(**at)
+            return bytes(answer["Body"].read()), answer
+
+        content, found = await self.service.run(read)
+        self.service.note_age(at, found)
+        time_ns = _time_ms(found) * 10**6 if found.get("LastModified") else 0
+        headers = found["ResponseMetadata"]["HTTPHeaders"]
+        return content, Entry(len(content), time_ns, etag=_etag(found), headers=headers)
+
+    async def send(self, operation: str, path: str, body: bytes, md5: bytes = b"", **parameters: Any) -> str:
+        """Upload an object or a part with its MD5, which the service verifies.  Returns the ETag.
+
+        :param md5: of the body, if the caller has it already.
+        """
+        at = self.at(path)
+        call = getattr(self.service.client, operation)
 
         def send() -> str:
-            digest = b64encode(_md5(body).digest()).decode()
-            call = getattr(self.service.client, operation)
-            return str(call(**self.at(path), Body=body, ContentMD5=digest, **parameters)["ETag"])
+            digest = b64encode(md5 or md5_of(body)).decode()
+            return str(required(call(**at, Body=body, ContentMD5=digest, **parameters), "ETag"))
 
-        return await self.service.run(send)
+        return await (self.service.run(send) if operation == "upload_part" else self.service.write(at, send))
+
+    async def change(self, operation: str, path: str, **parameters: Any) -> None:
+        """Delete an object, or complete its upload."""
+        at = self.at(path)
+        await self.service.write(at, partial(getattr(self.service.client, operation), **at, **parameters))
 
 
 class Download:
     """An object that is read from beginning to end, and compared with its ETag.  Everything here blocks.
 
     The ETag is the MD5 of the bytes.  For a multipart upload it is the MD5 of the parts' MD5s, so the service is asked
-    for the length of each part.  That of an object encrypted with KMS says nothing about the bytes.
+    for the length of each part.  That of an object encrypted with KMS says nothing about the bytes.  An object
+    that dfs has uploaded in one piece has its MD5 in its record too, and either may prove the bytes.
 
     :ivar is_verified: false if only the length can be checked.
     :ivar fast_hash: of the bytes so far.
     :ivar etag: at the end, the ETag for a copy.
     """
 
-    def __init__(self, bucket: Bucket, path: str, use_etag: bool, version: str = "") -> None:
-        self._client, self._object = bucket.service.client, bucket.at(path, version)
-        answer = self._client.get_object(**self._object)
+    def __init__(self, bucket: Bucket, path: str, use_etag: bool, listed: Entry) -> None:
+        self._client = bucket.service.client
+        self._object = bucket.at(path, listed.version)
+        self._accepts_gzip = False
+        answer = self._get_as_stored(listed)
         self._body = answer["Body"]
-        self._version = {**self._object, "IfMatch": answer["ETag"]}
+        self.size: int = answer.get("ContentLength", listed.size)
         self.headers: dict[str, str] = answer["ResponseMetadata"]["HTTPHeaders"]
-        self.size: int = answer["ContentLength"]
-        self.etag: str = answer["ETag"].strip('"').lower()
-        self.tags = parse_qsl(self.headers.get("x-amz-tagging", ""), keep_blank_values=True)
-        if len(self.tags) != answer.get("TagCount", 0):
-            tags = self._client.get_object_tagging(**self._object)["TagSet"]
-            self.tags = [(tag["Key"], tag["Value"]) for tag in tags]
-        self.done, self.fast_hash = 0, xxh3_128()
-        form = re.fullmatch(r"[0-9a-f]{32}(?:-([1-9]\d*))?", self.etag)
-        self.is_verified = use_etag and bool(form) and not answer.get("ServerSideEncryption", "").startswith("aws:kms")
-        self._part_ends = self._ends(int(form[1])) if self.is_verified and form and form[1] else []
+        etag = _etag(answer) or listed.etag
+        self.etag = etag.lower()
+        self._version = self._object | ({"IfMatch": f'"{etag}"'} if etag else {})
+        self.done = 0
+        self.fast_hash = xxh3_128()
         self._digests: list[bytes] = []
         self._digest = _md5()
+
+        self.tags = parse_qsl(self.headers.get("x-amz-tagging", ""), keep_blank_values=True)
+        if len(self.tags) != answer.get("TagCount", 0):
+            tags = required(self._client.get_object_tagging(**self._object), "TagSet")
+            self.tags = [(_key(tag), tag.get("Value", "")) for tag in tags]
+
+        recorded = recorded_md5(self.headers) if use_etag else ""
+        form = re.fullmatch(r"[0-9a-f]{32}(?:-([1-9]\d*))?", self.etag)
+        part_count = int(form[1] or 0) if form else 0
+        is_encrypted = answer.get("ServerSideEncryption", "").startswith("aws:kms")
+        may_be_r2 = bucket.service.is_cloudflare and not bucket.service.is_minio
+        is_random = may_be_r2 if part_count else recorded == IN_PARTS
+        self._trusts_etag = use_etag and bool(form) and not is_encrypted and not is_random
+        self._part_ends = self._ends(part_count) if self._trusts_etag and part_count else []
+        self._recorded_md5 = "" if recorded == IN_PARTS or self._part_ends else recorded
+        self.is_verified = self._trusts_etag or bool(self._recorded_md5)
+
+    def _get_as_stored(self, listed: Entry) -> Any:
+        """Request the object, so that it comes with the bytes that were stored.  Raises BadAnswer.
+
+        R2 and Google Cloud Storage unpack an object with ``Content-Encoding: gzip``, unless the request accepts that.
+        But R2 packs other objects for such a request.  So it is sent only after an answer that looks unpacked."""
+        answer = self._client.get_object(**self._object)
+        if "ContentLength" in answer and _may_be_as_stored(answer, listed):
+            return answer
+        answer["Body"].close()
+
+        answer = self._client.get_object(**self._object, AcceptsGzip=True)
+        if _may_be_as_stored(answer, listed):
+            self._accepts_gzip = True
+            return answer
+        answer["Body"].close()
+
+        answer = self._client.get_object(**self._object)  # it was not unpacked, but only has no length
+        if _may_be_as_stored(answer, listed):
+            return answer
+        answer["Body"].close()
+        raise BadAnswer("the service does not send it with the length and the ETag that it lists", "run this again")
 
     @property
     def checksum(self) -> str:
@@ -492,9 +710,9 @@ class Download:
                 break
             if part.get("PartsCount") != count:
                 break
-            ends.append(ends[-1] + part["ContentLength"])
-        self.is_verified = len(ends) == count + 1 and ends[-1] == self.size
-        return ends[1:] if self.is_verified else []
+            ends.append(ends[-1] + max(0, part.get("ContentLength", 0)))
+        self._trusts_etag = len(ends) == count + 1 and ends[-1] == self.size
+        return ends[1:] if self._trusts_etag else []
 
     def read(self, length: int) -> bytes:
         """The next bytes, fewer only at the end.  The last call raises ChunkUnreadable if the bytes are wrong."""
@@ -512,31 +730,46 @@ class Download:
         return b"".join(pieces)
 
     def _read(self, length: int) -> bytes:
+        if not length:
+            return b""
         for _ in range(RESUMES):
-            try:
-                return bytes(self._body.read(length)) if length else b""
-            except BROKEN:
-                self._body.close()
-                answer = self._client.get_object(**self._version, Range=f"bytes={self.done}-")
-                self._body = answer["Body"]
-                if answer["ContentLength"] != self.size - self.done:
-                    break
+            with suppress(*BROKEN):
+                if piece := bytes(self._body.read(length)):  # an answer without a length may just end
+                    return piece
+            self._body.close()
+            rest = f"bytes={self.done}-"
+            answer = self._client.get_object(**self._version, Range=rest, AcceptsGzip=self._accepts_gzip)
+            self._body = answer["Body"]
+            if answer.get("ContentLength") != self.size - self.done:
+                break
         raise ServiceFailed(f"the download broke off after {self.done} of {self.size} bytes", "run this again")
 
     def _finish(self) -> None:
+        if "content-length" not in self.headers and self._body.read(1):
+            raise BadAnswer(f"the service sent more than the {self.size} bytes that it lists", "run this again")
         found = self._digest.hexdigest()
         if self._part_ends:
             self._digests += [_md5().digest()] * (len(self._part_ends) - len(self._digests))  # those of an empty object
             found = f"{_md5(b''.join(self._digests)).hexdigest()}-{len(self._digests)}"
-        if self.is_verified and found != self.etag:
+        is_proven = found == self._recorded_md5 or (self._trusts_etag and found == self.etag)
+        if self.is_verified and not is_proven:
+            expected = f"its ETag is {self.etag}" if self._trusts_etag else f"it was stored with {self._recorded_md5}"
             hint = "it is damaged at the source or on the way; if this service's ETags are not MD5s, add --ignore-etags"
-            raise ChunkUnreadable(f"its bytes have the MD5 {found}, but its ETag is {self.etag}", hint)
+            raise ChunkUnreadable(f"its bytes have the MD5 {found}, but {expected}", hint)
         if "-" not in self.etag:
             self.etag = found
 
     def close(self) -> None:
         """Give up the connection, unless all was read."""
-        if self.done < self.size:
+        if self.done < self.size or self._body.read(1):  # the read puts the connection back into the pool
             self._body.close()
-        else:
-            self._body.read()  # puts the connection back into the pool
+
+
+def _may_be_as_stored(answer: Mapping[str, Any], listed: Entry) -> bool:
+    """Whether nothing in the headers of a download says that the service has packed or unpacked its bytes."""
+    if answer.get("ETag", "").startswith("W/"):
+        return False
+    is_listed_object = listed.size >= 0 and _etag(answer) in ("", listed.etag)
+    if is_listed_object:
+        return bool(answer.get("ContentLength", listed.size) == listed.size)
+    return bool(answer.get("ContentLength", -1) >= 0)

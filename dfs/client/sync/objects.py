@@ -5,20 +5,23 @@ Content type, metadata and tags are kept as the gateway keeps them, so S3 client
 A file that was copied from an object has a *receipt*: a hash of what the listing said of the object, and of the file's
 own properties.  While it fits, neither has changed.  In the copy of a whole bucket, the bucket's identity follows it.
 
-An object that was copied from a file has the metadata EXTRA.  It holds a *stamp*, which is a hash of the file's digest
-and properties, and whatever S3 has no place for: time, mode, link target, keys that are not valid in a header.  No
-clocks are compared, because those of two sites differ.
+An object that was copied from a file has the metadata EXTRA, its *record*.  That holds a *stamp*, which is a hash of
+the file's digest and properties; no clocks are compared, because those of two sites differ.  It also holds all the
+properties, because services drop, add and rewrite headers, and several have no tags.  The usual headers are sent too,
+for other S3 clients.  If a service refuses them, the upload is tried in the other FORMS.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+import zlib
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from urllib.parse import parse_qsl, quote, urlencode
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from dfs.client import s3_metadata as metadata
 from dfs.client.download.chunk_map import is_composed
@@ -34,11 +37,39 @@ REPAIRED = "dfs.repaired"
 
 EXTRA = f"{META}dfs-sync"
 OWN = "."  # in EXTRA, begins the key of an own property
+TAGGING = "x-amz-tagging"
+IN_PARTS = "parts"  # in EXTRA, in place of the MD5 of an object that was uploaded in parts
+MAX_RECORD = 1 << 17  # bytes of an unpacked record, which is more than the largest properties take
 
 _HASH_LENGTH = 32
 _INESSENTIAL = ETAG, CHECKSUM, RECEIPT, REPAIRED
 _PLAIN_KEY = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 _PLAIN_VALUE = re.compile(r"[!-~]+( [!-~]+)*")
+
+
+@frozen
+class Form:
+    """A way to put a file's properties into headers.
+
+    :ivar holds: what the record has in full, so that the usual headers for it do not count.
+    :ivar shows_tags: the tags are also sent as tags.
+    :ivar is_packed: the record is compressed, and no other header says anything about the file.
+    """
+
+    holds: tuple[str, ...] = ("headers", "tags", "metadata")
+    shows_tags: bool = True
+    is_packed: bool = False
+
+
+FORMS = (
+    Form(),
+    Form(shows_tags=False),
+    Form(("headers", "tags")),  # Amazon takes only 2 KiB of metadata
+    Form(("headers", "tags"), shows_tags=False),
+    Form(shows_tags=False, is_packed=True),
+    Form(("headers",)),  # long tags fit only where they do not count as metadata
+)
+"""In the order in which they are tried."""
 
 
 def essence(properties: Properties) -> tuple[str, int, list[tuple[str, str]]]:
@@ -115,39 +146,130 @@ def has_bytes_of(copy: FileInfo, info: FileInfo) -> bool:
     return is_marked and copy.size == info.size and all(ours.get(key) == theirs.get(key) for key in (ETAG, CHECKSUM))
 
 
-def to_headers(info: FileInfo) -> dict[str, str]:
-    """The headers with which a file is stored as an object."""
-    properties, shown = properties_of(info), metadata.to_headers(info)
-    headers = {name: shown[name].encode("latin-1").decode() for name in ("Content-Type", *KEPT) if name in shown}
+def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> dict[str, str]:
+    """The headers with which a file is stored as an object.
+
+    :param md5: of its bytes, in hexadecimal.
+    """
+    properties = properties_of(info)
     time = properties.modified_ns or info.created_ms * 10**6
-    headers[META + S3_TIME] = f"{time // 10**9}.{time % 10**9:09d}"  # as rclone writes it
-    extra = {"stamp": _stamp(info), "time": time, "mode": properties.mode, "type": properties.content_type}
+    record = {"time": str(time), "mode": str(properties.mode), "type": properties.content_type, "md5": md5}
+    record |= {OWN + key: value for key, value in essence(properties)[2] if _is_recorded(key, value, form)}
+    # The record holds in full what the file has none of.  Forms that differ only in that give equal headers.
+    lacks = {"tags": not metadata.tags_of(properties), "metadata": not _plain_metadata(properties)}
+    record["holds"] = " ".join(each for each in FORMS[0].holds if each in form.holds or lacks.get(each))
+    record["sum"] = _sum(record)
+
+    stamp = {"stamp": _stamp(info)}
+    if form.is_packed:
+        packed = urlsafe_b64encode(zlib.compress(urlencode(record).encode(), 9)).decode()
+        return {"Content-Type": metadata.DEFAULT_TYPE, EXTRA: urlencode(stamp | {"packed": packed})}
+    return _usual_headers(info, time, form.shows_tags) | {EXTRA: urlencode(stamp | record)}
+
+
+def _usual_headers(info: FileInfo, time_ns: int, shows_tags: bool) -> dict[str, str]:
+    """The headers by which other S3 clients see a file's properties."""
+    properties = properties_of(info)
+    shown = metadata.to_headers(info)
+    headers = {name: shown[name].encode("latin-1").decode() for name in ("Content-Type", *KEPT) if name in shown}
+    caching = headers.get("Cache-Control", "")
+    if "gzip" in headers.get("Content-Encoding", "") and "no-transform" not in caching:
+        # Without this, R2 and Google Cloud Storage serve the object unpacked.
+        headers["Cache-Control"] = f"{caching}, no-transform".removeprefix(", ")
+
+    headers[META + S3_TIME] = f"{time_ns // 10**9}.{time_ns % 10**9:09d}"  # as rclone writes it
     for key, value in essence(properties)[2]:
-        is_metadata = _PLAIN_KEY.fullmatch(key) and not key.startswith(metadata.RESERVED) and META + key != EXTRA
-        if is_metadata:
+        if _is_metadata(key):
             headers[META + key] = metadata.header_value(value).encode("latin-1").decode()
-        is_sent = is_metadata or key in (metadata.S3 + name.lower() for name in KEPT)
-        if not key.startswith(TAG) and not (is_sent and _PLAIN_VALUE.fullmatch(value) and key != S3_TIME):
-            extra[OWN + key] = value
-    if tags := metadata.tags_of(properties):
-        headers["x-amz-tagging"] = urlencode(tags, quote_via=quote)
-    return {**headers, EXTRA: urlencode(extra)}
+    if shows_tags and (tags := metadata.tags_of(properties)):
+        headers[TAGGING] = urlencode(tags, quote_via=quote)
+    return headers
+
+
+def _is_metadata(key: str) -> bool:
+    return bool(_PLAIN_KEY.fullmatch(key)) and not key.startswith(metadata.RESERVED) and META + key != EXTRA
+
+
+def _is_plain(key: str, value: str) -> bool:
+    """Whether a property is metadata that every service gives back as it got it.  R2 decodes RFC 2047."""
+    return _is_metadata(key) and key != S3_TIME and bool(_PLAIN_VALUE.fullmatch(value)) and "=?" not in value
+
+
+def _plain_metadata(properties: Properties) -> dict[str, str]:
+    return {each.key: each.value for each in properties.own if _is_plain(each.key, each.value)}
+
+
+def _is_recorded(key: str, value: str, form: Form) -> bool:
+    if key.startswith(TAG):
+        return "tags" in form.holds
+    return "metadata" in form.holds or not _is_plain(key, value)
+
+
+def _sum(record: Mapping[str, str]) -> str:
+    fields = sorted(each for each in record.items() if each[0] not in ("stamp", "sum"))
+    return _hash(fields)[:8]
+
+
+def _record(headers: Mapping[str, str]) -> dict[str, str]:
+    """The fields of an object's record, if it has one.  Raises BadRequest if it is damaged."""
+    record = dict(parse_qsl(headers.get(EXTRA, ""), keep_blank_values=True))
+    damaged = BadRequest(f"its metadata {EXTRA} is damaged", "copy the file to the service again")
+    if "packed" in record:
+        try:
+            text = zlib.decompressobj().decompress(urlsafe_b64decode(record["packed"]), MAX_RECORD).decode()
+        except (ValueError, zlib.error):
+            raise damaged from None
+        record = {"sum": ""} | dict(parse_qsl(text, keep_blank_values=True))
+    if record.keys() & {"md5", "sum"} and record.get("sum") != _sum(record):  # 0.5.0 wrote neither
+        raise damaged
+    return record
+
+
+def recorded_md5(headers: Mapping[str, str]) -> str:
+    """The MD5 with which dfs has uploaded an object, IN_PARTS, or "" if that is not known."""
+    try:
+        return _record(headers).get("md5", "")
+    except BadRequest:  # to_properties reports it, unless the record is only metadata like any other
+        return ""
+
+
+def _without(headers: Mapping[str, str], beginnings: Iterable[str]) -> dict[str, str]:
+    return {name: value for name, value in headers.items() if not name.startswith(tuple(beginnings))}
+
+
+def _described(
+    headers: Mapping[str, str], tags: Sequence[tuple[str, str]], record: Mapping[str, str], follows_edits: bool
+) -> Properties:
+    """The type and the own properties of an object: those of its record, and for the rest those that it shows."""
+    holds = record.get("holds", "").split()
+    own = {key.removeprefix(OWN): value for key, value in record.items() if key.startswith(OWN)}
+    shown = {name: value for name, value in headers.items() if not record or name not in (EXTRA, META + S3_TIME)}
+    if "headers" in holds:
+        shown = _without(shown, ("content-type", TAGGING, *map(str.lower, KEPT)))
+    if "metadata" in holds and follows_edits:
+        own = {key: value for key, value in own.items() if not (_is_plain(key, value) and META + key in shown)}
+    elif "metadata" in holds:
+        shown = _without(shown, [META])
+
+    properties = metadata.from_headers(shown).changed(own)
+    properties = evolve(properties, content_type=record.get("type", properties.content_type))
+    if "tags" in holds and not (follows_edits and tags):
+        tags = metadata.tags_of(properties)
+    return metadata.with_tags(properties, tags)
 
 
 def to_properties(
-    headers: Mapping[str, str], tags: Sequence[tuple[str, str]], listed: Entry, is_verbatim: bool = False
-) -> Properties:
+    headers: Mapping[str, str], tags: Sequence[tuple[str, str]], listed: Entry, is_verbatim: bool = False,
+    follows_edits: bool = False,
+) -> Properties:  # fmt: skip
     """The properties of an object.  Raises BadRequest if the cluster cannot keep them.
 
     :param is_verbatim: EXTRA stays metadata like any other, so that a moved backup is still that backup.
+    :param follows_edits: metadata and tags that the object shows count before those of its record.
     """
-    extra = {} if is_verbatim else dict(parse_qsl(headers.get(EXTRA, ""), keep_blank_values=True))
-    dropped = (EXTRA, META + S3_TIME) if extra else ()
+    extra = {} if is_verbatim else _record(headers)
     try:
-        properties = metadata.from_headers({name: value for name, value in headers.items() if name not in dropped})
-        own = {key.removeprefix(OWN): value for key, value in extra.items() if key.startswith(OWN)}
-        properties = evolve(properties.changed(own), content_type=extra.get("type", properties.content_type))
-        properties = metadata.with_tags(properties, tags)
+        properties = _described(headers, tags, extra, follows_edits)
     except BadRequest as error:
         raise BadRequest(f"its metadata cannot be kept: {error}", "change it at the source") from error
     time = listed.modified_ns

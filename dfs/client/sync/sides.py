@@ -68,7 +68,9 @@ async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncItera
     size = 2 * options.at_once
     threads = PoolThreads(runtime.reactor, size)
     try:
-        yield await threads.run(Service, threads, options.endpoint_url, options.profile, options.patience, size)
+        yield await threads.run(
+            Service, runtime.reactor, threads, options.endpoint_url, options.profile, options.patience, size
+        )
     finally:
         threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service
 
@@ -135,7 +137,8 @@ class _Sides:
             shared = self.client, options.transfer, self.runtime
             kind: Callable[[str, Bucket], BucketRoute] = partial(ToBucket, *shared)
             if not options.fetches:
-                kind = partial(FromBucket, *shared, keeps_times=(await self.client.users.whoami()).user.admin)
+                is_admin = (await self.client.users.whoami()).user.admin
+                kind = partial(FromBucket, *shared, keeps_times=is_admin, follows_edits=True)
             name, _, key = options.other.removeprefix(S3).partition("/")
             if await service.host_id(name) == (await self.client.status()).cluster_id.hex()[:16]:
                 self._check_same_cluster(service.url, name and f"{name}/{under(key)}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from dfs.client.sync.bucket import Bucket
 
 JSON = "application/json"
-GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs gateway
 
 
 class Site(NamedTuple):
@@ -141,10 +139,12 @@ class BucketPlace:
         return self.bucket.entries()
 
     async def lookup(self, path: str) -> Entry | None:
-        from dfs.client.sync.bucket import Refused
+        from dfs.client.sync.bucket import BadAnswer, Refused
 
         try:
             return await self.bucket.head(path)
+        except BadAnswer:
+            return Entry(-1)
         except (FileNotFound, Refused):  # the second: no object can have this name
             return None
         except Unavailable:
@@ -153,18 +153,15 @@ class BucketPlace:
             return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
 
     async def load(self, version: str = "") -> State | None:
-        service, at = self.bucket.service, self.bucket.at(STATE, version)
-
-        def read() -> State:
-            found = service.client.get_object(**at)
-            can_be_promoted = GATEWAY_ID.fullmatch(found["ResponseMetadata"].get("HostId", ""))
-            saved_ms = int(found["LastModified"].timestamp()) * 1000 + 999  # the header has whole seconds
-            return decode(found["Body"].read(), self.title, found["ETag"] if can_be_promoted else "", saved_ms)
+        from dfs.client.sync.bucket import GATEWAY_ID
 
         try:
-            return await service.run(read)
+            content, found = await self.bucket.read(STATE, version)
         except FileNotFound:
             return None
+        can_be_promoted = GATEWAY_ID.fullmatch((found.headers or {}).get("x-amz-id-2", ""))
+        saved_ms = found.modified_ns // 10**6 + 999  # the header has whole seconds
+        return decode(content, self.title, f'"{found.etag}"' if can_be_promoted else "", saved_ms)
 
     async def save(self, state: State) -> State:
         """

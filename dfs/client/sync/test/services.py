@@ -199,6 +199,7 @@ def iso_time(seconds):
 class StandIn(ThreadingHTTPServer):
     """
     :ivar buckets: by bucket and key, the versions of an object, oldest first.
+    :ivar clock: gives the wall time.  Beside a simulated cluster, it must be the simulated one.
     :ivar seen: all requests.
     :ivar hasty: the keys that were written twice within the profile's ``write_gap``.
     :ivar tamper: is called with each request and its answer, and returns the answer that is sent.
@@ -206,10 +207,11 @@ class StandIn(ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, profile=ALL_LIMITS, buckets=("backup",)):
+    def __init__(self, profile=ALL_LIMITS, buckets=("backup",), clock=time.time):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.profile = profile
+        self.clock = clock
         self.buckets = {name: {} for name in buckets}
         self.uploads = {}
         self.seen = []
@@ -240,7 +242,7 @@ class StandIn(ThreadingHTTPServer):
                 answer = self._route(request)
             except Refusal as refusal:
                 answer = error(*refusal.args)
-            answer.headers |= {"server": self.profile.server, "date": formatdate(usegmt=True)}
+            answer.headers |= {"server": self.profile.server, "date": formatdate(self.clock(), usegmt=True)}
             return self.tamper(request, answer)
 
     def _check(self, request):
@@ -304,9 +306,9 @@ class StandIn(ThreadingHTTPServer):
 
     def _write(self, bucket, stored):
         versions = self.buckets[bucket].setdefault(self._folded(stored.key), [])
-        stored.time = time.time()
+        stored.time = self.clock()
         stored.version = f"v{next(self._numbers)}"
-        if not versions or stored.time - versions[-1].time >= self.profile.write_gap:
+        if not versions or round(stored.time - versions[-1].time, 3) >= self.profile.write_gap:
             versions.append(stored)
             return
         self.hasty.append(stored.key)
@@ -357,7 +359,7 @@ class StandIn(ThreadingHTTPServer):
     def _of_upload(self, request):
         if "uploads" in request.query:
             upload_id = f"u{next(self._numbers)}"
-            self.uploads[upload_id] = evolve(self._described(request), time=time.time()), {}
+            self.uploads[upload_id] = evolve(self._described(request), time=self.clock()), {}
             return document("InitiateMultipartUploadResult", elements(UploadId=upload_id))
         if (upload_id := request.query["uploadId"]) not in self.uploads:
             raise Refusal(404, "NoSuchUpload")
