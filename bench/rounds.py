@@ -49,7 +49,7 @@ def table(corner: str, figures: Figures, ratios: Sequence[tuple[str, str]] = ())
     lines = [f"| {corner} | {' | '.join(heads)} |", "|---" + "|--:" * len(heads) + "|"]
     for row, columns in figures.items():
         values = {name: median(columns[name]) for name in names}
-        cells = [f"{value:,.{(value < 20) + (value < 2)}f}" for value in values.values()]
+        cells = [f"{value:,.{(value < 20) + (value < 2) + (value < 0.2)}f}" for value in values.values()]
         cells += [f"{values[above] / values[below]:.2f}" if values[below] else "" for above, below in ratios]
         lines.append(f"| {row} | {' | '.join(cells)} |")
     return "\n".join(lines)

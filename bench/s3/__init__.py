@@ -4,6 +4,8 @@ ceph       the part of ceph/s3-tests that ceph.txt names
 sequences  seeded calls to `dfs serve` and to MinIO, compared with a model
 setup      a cluster with a gateway for HTTP and HTTPS
 compare    speed and memory beside MinIO, SeaweedFS and Garage
+overview   the first tables of doc/performance.md: compare in three setups
+link       the gigabit link that compare emulates
 programs   what compare has rclone, mc, restic and s5cmd upload
 load       the client of the benchmarks
 """

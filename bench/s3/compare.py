@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack
 from functools import partial
 from itertools import cycle
@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from attrs import frozen
 
 from bench.rounds import alternate, parse, table
+from bench.s3.link import gigabit_link
 from bench.s3.load import rate
 from bench.s3.programs import UPLOADS, Files, prepare
 from bench.sides.garage import Garage
@@ -27,6 +28,8 @@ from dfs.test.harness import pause
 
 MIB = 1 << 20
 REST = 3.0  # seconds after the start at which memory is measured
+IDLE_AFTER = 45.0  # seconds after the last request at which a server counts as idle
+IDLE_FOR = 15.0  # seconds for which its CPU time is measured then
 DISKS = {1: (4,), 3: (2, 2, 2)}
 SIDES: dict[int, dict[str, Callable[[], Side]]] = {
     1: {
@@ -43,13 +46,31 @@ SIDES: dict[int, dict[str, Callable[[], Side]]] = {
 
 @frozen
 class Workload:
-    """``count`` objects of ``size`` bytes in each round."""
+    """``count`` objects of ``size`` bytes in each round.
+
+    :ivar is_signed: the signature covers the body's SHA-256.
+    """
 
     label: str
     size: int
     count: int
     at_once: int
     methods: tuple[str, ...] = ("PUT", "GET")
+    is_signed: bool = False
+
+
+@frozen
+class Setup:
+    """What is measured, and on which hardware.
+
+    :ivar program_scale: multiplies the files that programs such as rclone upload.
+    """
+
+    rows: tuple[str, ...]
+    spinning: bool = False
+    gigabit: bool = False
+    without_sha: bool = False
+    program_scale: float = 1.0
 
 
 WORKLOADS = {
@@ -59,8 +80,12 @@ WORKLOADS = {
     "256k": Workload("256 KiB, 16 at once", 256 << 10, 96, 16),
     "2m": Workload("2 MiB, 8 at once", 2 * MIB, 24, 8),
     "64m": Workload("64 MiB, 4 at once", 64 * MIB, 4, 4),
+    "2m-signed": Workload("2 MiB with a signed SHA-256, 8 at once", 2 * MIB, 48, 8, ("PUT",), is_signed=True),
+    "64m-1": Workload("64 MiB, one at a time", 64 * MIB, 2, 1),
+    "1g": Workload("1 GiB, one at a time", 1024 * MIB, 1, 1),
 }
-ROWS = (*WORKLOADS, *UPLOADS, "restart")
+ROWS = (*WORKLOADS, *UPLOADS, "restart", "idle")
+DEFAULT_ROWS = ("4k-1", "4k-4", "4k-16", "256k", "2m", "64m")
 RATIOS = (
     (Dfs.name, Minio.name),
     (OtherDfs.name, Minio.name),
@@ -73,8 +98,9 @@ CPU = "CPU: "  # begins the rows of the second table
 class Bodies:
     """Each begins at another offset of the same random bytes, because Garage stores equal blocks only once."""
 
-    def __init__(self) -> None:
-        self._bytes = memoryview(os.urandom(max(work.size for work in WORKLOADS.values()) + MIB))
+    def __init__(self, rows: Collection[str]) -> None:
+        longest = max((WORKLOADS[row].size for row in rows if row in WORKLOADS), default=0)
+        self._bytes = memoryview(os.urandom(longest + MIB))
         self._offsets = cycle(range(MIB))
 
     def new(self, size: int) -> memoryview:
@@ -92,7 +118,15 @@ def restart(side: Side) -> float:
     return seconds
 
 
-def measure(side: Side, rows: list[str], bodies: Bodies, files: Files, turn: int, scale: float) -> dict[str, float]:
+def idle_percent(sides: Sequence[Side]) -> dict[str, list[float]]:
+    """The share of one core that each takes while nobody uses it.  It is measured once, for all at the same time."""
+    pause(IDLE_AFTER)
+    before = {side.name: side.cpu_seconds() for side in sides}
+    pause(IDLE_FOR)
+    return {side.name: [100 * (side.cpu_seconds() - before[side.name]) / IDLE_FOR] for side in sides}
+
+
+def measure(side: Side, setup: Setup, bodies: Bodies, files: Files, turn: int, scale: float) -> dict[str, float]:
     figures = {}
 
     def record(label: str, count: int, run: Callable[[], float]) -> None:
@@ -101,18 +135,68 @@ def measure(side: Side, rows: list[str], bodies: Bodies, files: Files, turn: int
         figures[label] = run()
         figures[CPU + label] = 1000 * (side.cpu_seconds() - before) / count
 
-    for row in rows:
+    for row in setup.rows:
         if work := WORKLOADS.get(row):
             names = [f"{BUCKET}/{turn}/{row}/{each}" for each in range(round(work.count * scale))]
             objects = {name: bodies.new(work.size) for name in names}
             for method in work.methods if objects else ():
-                record(f"{method}, {work.label}", len(objects), partial(rate, side, method, objects, work.at_once))
+                send = partial(rate, side, method, objects, work.at_once, work.is_signed)
+                record(f"{method}, {work.label}", len(objects), send)
         elif row in UPLOADS:
-            record(UPLOADS[row].label, *prepare(side, UPLOADS[row], f"{row}-{turn}-up", files, scale))
+            upload = UPLOADS[row]
+            record(upload.label, *prepare(side, upload, f"{row}-{turn}-up", files, scale * setup.program_scale))
     side.settle()
-    if "restart" in rows:
+    if "restart" in setup.rows:
         figures["restart to the first PUT, seconds"] = restart(side)
     return figures
+
+
+def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
+    """Start all sides.  Returns the memory that each takes at rest."""
+    memory = {}
+    for side in sides:
+        if setup.spinning:
+            side.use_spinning_disks()
+        if setup.without_sha:
+            side.hide_sha_instructions()
+        side.begin()
+        pause(REST)
+        memory[side.name] = [side.memory()]
+        print(f"{side.name} has started, and takes {memory[side.name][0]:.0f} MiB", file=sys.stderr)
+        if isinstance(side, Dfs) and any(isinstance(each, Dfs) for each in sides[sides.index(side) + 1 :]):
+            side.stop()  # or the two would share pages of memory
+
+    for side in sides:
+        if not side.running:
+            side.start_again()
+    return memory
+
+
+def compare(setup: Setup, systems: Sequence[Callable[[], Side]], rounds: int, scale: float) -> str:
+    """Measure the systems in alternating rounds, after :func:`enter_own_network`.  Returns the tables."""
+    with ExitStack() as stack:
+        sides = [stack.enter_context(system()) for system in systems]
+        bodies = Bodies(setup.rows)
+        files = Files(Path(stack.enter_context(TemporaryDirectory())))
+        memory = start(sides, setup)
+        if setup.gigabit:
+            stack.enter_context(gigabit_link({side.port for side in sides}))
+
+        columns = {side.name: partial(measure, side, setup, bodies, files) for side in sides}
+        figures = alternate(columns, rounds, scale)
+        costs = {row.removeprefix(CPU): figures.pop(row) for row in list(figures) if row.startswith(CPU)}
+        figures["memory at rest, MiB"] = memory
+        if "idle" in setup.rows:
+            figures["CPU at rest, % of a core"] = idle_percent(sides)
+
+    tables = {"requests a second": figures, "the servers' CPU for each, ms": costs}
+    return "\n\n".join(table(corner, rows, RATIOS) for corner, rows in tables.items() if rows)
+
+
+def require_programs(rows: Collection[str]) -> None:
+    """End the benchmark unless the programs of these rows are installed."""
+    for program in set(rows) & set(UPLOADS):
+        installed(program)
 
 
 def main() -> None:
@@ -120,41 +204,22 @@ def main() -> None:
     parser.add_argument("--machines", type=int, choices=SIDES, default=1)
     parser.add_argument("--only", nargs="+", choices=SIDES[1], help="these columns")
     parser.add_argument("--before", metavar="PATH/TO/dfs", type=installed, help="a further column for another dfs")
-    parser.add_argument("--rows", nargs="+", choices=ROWS, default=list(WORKLOADS), help="default: those with a size")
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=DEFAULT_ROWS, help="default: %(default)s")
     parser.add_argument("--spinning", action="store_true", help="on emulated spinning disks; needs root and FUSE")
+    parser.add_argument("--gigabit", action="store_true", help="the client is behind an emulated link; needs tc")
     parser.add_argument("--without-sha", action="store_true", help="the servers use no SHA instructions of x86")
     options = parse(parser)
     known = SIDES[options.machines]
     if not set(chosen := options.only or known) <= set(known):
         parser.error(f"on {options.machines} machines, choose among {', '.join(known)}")
-    for program in set(options.rows) & set(UPLOADS):
-        installed(program)
+    require_programs(options.rows)
+    systems = [known[name] for name in known if name in chosen]
+    if options.before:
+        systems.append(lambda: OtherDfs(DISKS[options.machines], options.before))
+
     enter_own_network("bench.s3.compare")
-    with ExitStack() as stack:
-        sides = [stack.enter_context(known[name]()) for name in known if name in chosen]
-        if options.before:
-            sides.append(stack.enter_context(OtherDfs(DISKS[options.machines], options.before)))
-        memory, bodies, files = {}, Bodies(), Files(Path(stack.enter_context(TemporaryDirectory())))
-        for side in sides:
-            if options.spinning:
-                side.use_spinning_disks()
-            if options.without_sha:
-                side.hide_sha_instructions()
-            side.begin()
-            pause(REST)
-            memory[side.name] = [side.memory()]
-            print(f"{side.name} has started, and takes {memory[side.name][0]:.0f} MiB", file=sys.stderr)
-            if isinstance(side, Dfs) and any(isinstance(each, Dfs) for each in sides[sides.index(side) + 1 :]):
-                side.stop()  # or the two would share pages of memory
-        for side in sides:
-            if not side.running:
-                side.start_again()
-        columns = {side.name: partial(measure, side, options.rows, bodies, files) for side in sides}
-        figures = alternate(columns, options.rounds, options.scale)
-        costs = {row.removeprefix(CPU): figures.pop(row) for row in list(figures) if row.startswith(CPU)}
-        print(table("requests a second", figures | {"memory at rest, MiB": memory}, RATIOS), flush=True)
-        if costs:
-            print("\n" + table("the servers' CPU for each, ms", costs, RATIOS), flush=True)
+    setup = Setup(tuple(options.rows), options.spinning, options.gigabit, options.without_sha)
+    print(compare(setup, systems, options.rounds, options.scale), flush=True)
 
 
 if __name__ == "__main__":

@@ -7,11 +7,20 @@ import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from typing import NamedTuple
 
 from bench.rounds import warm
 from bench.sides.side import Side
 
 PIECE = 1 << 20
+
+
+class Request(NamedTuple):
+    """:ivar fields: further lines of its head."""
+
+    link: str
+    body: memoryview
+    fields: str = ""
 
 
 def connect(side: Side) -> socket.socket:
@@ -20,13 +29,13 @@ def connect(side: Side) -> socket.socket:
     return connection
 
 
-def send(side: Side, connection: socket.socket, method: str, requests: Sequence[tuple[str, memoryview]]) -> None:
+def send(side: Side, connection: socket.socket, method: str, requests: Sequence[Request]) -> None:
     """One request after the other.  Raises RuntimeError for a refusal or a wrong byte."""
-    piece = bytearray(min(len(requests[0][1]), PIECE) if requests else 0)
+    piece = bytearray(min(len(requests[0].body), PIECE) if requests else 0)
     with connection.makefile("rb") as answer:
-        for done, (link, body) in enumerate(requests, 1):
+        for done, (link, body, more) in enumerate(requests, 1):
             sent = body if method == "PUT" else body[:0]
-            fields = f"Host: {side.hosts[0]}:{side.port}\r\nContent-Length: {len(sent)}\r\n\r\n"
+            fields = f"Host: {side.hosts[0]}:{side.port}\r\nContent-Length: {len(sent)}\r\n{more}\r\n"
             head = f"{method} {link} HTTP/1.1\r\n{fields}".encode()
             if len(sent) < 1 << 16:
                 connection.sendall(head + sent)
@@ -46,9 +55,15 @@ def send(side: Side, connection: socket.socket, method: str, requests: Sequence[
                     return send(side, another, method, requests[done:])
 
 
-def rate(side: Side, method: str, objects: Mapping[str, memoryview], at_once: int) -> float:
-    """Send one request for each object; all have one size.  Returns the requests a second."""
-    requests = list(zip(side.links(method, list(objects)), objects.values(), strict=True))
+def rate(side: Side, method: str, objects: Mapping[str, memoryview], at_once: int, is_signed: bool = False) -> float:
+    """Send one request for each object; all have one size.  Returns the requests a second.
+
+    :param is_signed: the signature covers the body's SHA-256, which the server then has to compute.
+    """
+    if is_signed:
+        requests = [Request(f"/{name}", body, side.signed_fields(method, name, body)) for name, body in objects.items()]
+    else:
+        requests = list(map(Request, side.links(method, list(objects)), objects.values()))
     if method == "PUT":
         warm(3 * sum(map(len, objects.values())))
     with ExitStack() as stack, ThreadPoolExecutor(at_once) as pool:

@@ -11,12 +11,13 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from hashlib import sha256
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Self
 
 from bench.lab.spinning import SpinningDisk
-from dfs.gateway.s3.auth.signature import REGION, moment_of
+from dfs.gateway.s3.auth.signature import ALGORITHM, REGION, Signature, moment_of
 from dfs.gateway.test.links import presign
 from dfs.test.harness import DFS, Process, ServeCluster, require, wait
 from dfs.test.harness.processes import TIMEOUT, kill_all
@@ -163,10 +164,30 @@ class Side:
 
     def links(self, method: str, names: list[str]) -> list[str]:
         """The signed path and query for each name."""
-        now, url, key = time.time(), f"http://{self.hosts[0]}:{self.port}", f"AWS4{self.keys[1]}".encode()
+        now = time.time()
+        key = self._signing_key(now)
+        return [presign(method, self.url, name, self.keys[0], key, now, 3600).removeprefix(self.url) for name in names]
+
+    def signed_fields(self, method: str, name: str, body: memoryview) -> str:
+        """The lines of a head that sign a request with its body."""
+        now = time.time()
+        digest = sha256(body).hexdigest()
+        fields = {"x-amz-content-sha256": digest, "x-amz-date": moment_of(now)}
+        signed = {"host": f"{self.hosts[0]}:{self.port}"} | fields
+        names = ";".join(signed)
+
+        signature = Signature(self.keys[0], REGION, moment_of(now), names, digest)
+        canonical = signature.canonical_request(method, f"/{name}", "", signed)
+        value = signature.sign(self._signing_key(now), "", sha256(canonical).hexdigest())
+        credential = f"{self.keys[0]}/{signature.scope}"
+        fields["authorization"] = f"{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={value}"
+        return "".join(f"{field}: {text}\r\n" for field, text in fields.items())
+
+    def _signing_key(self, now: float) -> bytes:
+        key = f"AWS4{self.keys[1]}".encode()
         for part in (moment_of(now)[:8], REGION, "s3", "aws4_request"):
             key = hmac.digest(key, part.encode(), "sha256")
-        return [presign(method, url, name, self.keys[0], key, now, 3600).removeprefix(url) for name in names]
+        return key
 
     def _of_processes(self, name: str) -> list[str]:
         """A file in /proc of each of its processes."""
