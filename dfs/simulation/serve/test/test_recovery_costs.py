@@ -72,7 +72,9 @@ class CostTests(ServeCase):
 
     def assert_files(self, footers=(), unread=()):
         self.assertEqual([file_id for file_id in unread if file_id in footers], [])
-        self.assertEqual(self.ask(self.owner.read_all), self.files)
+        found = self.ask(self.owner.read_all)
+        self.assertEqual(sorted(found), sorted(self.files))
+        self.assertEqual([name for name in found if found[name] != self.files[name]], [])  # a diff of bytes is slow
 
     def test_from_a_member(self):
         """A member that lacks a file needs no footer of the files that it has."""
