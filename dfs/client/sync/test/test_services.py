@@ -344,6 +344,16 @@ class BadAnswerTests(ServiceCase):
             if path in sound or plan[f"p/{path}"][1][0] != objects.EXTRA:  # without it, the object is like any other
                 self.assertEqual(essence, source[path][1], plan.get(f"p/{path}"))
 
+    def test_state_needs_no_header(self):
+        """A round ends although the answer with its state lacks any one header."""
+        self.serve(AMAZON)
+        self.run_once()
+        for name in ("etag", "last-modified", "content-length", "date"):
+            self.spoil(lambda request, name=name: (("GET", True), (name, None)))
+            self.put(name)
+            self.run_once()
+            self.assertIn(f"p/{name}", self.service.objects())
+
     def test_answers_about_the_bucket(self):
         """A bad listing or state may end a command, but with a message.  The next one finds a sound copy."""
         self.serve(AMAZON)
