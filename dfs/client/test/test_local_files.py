@@ -4,10 +4,11 @@ import hashlib
 import os
 import threading
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from twisted.trial.unittest import TestCase
 
 from dfs.client.context.local_files import LONG_STEP, QUEUED, STEP, LocalFiles
+from dfs.client.context.read_queue import MAX_JOB_READS
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace
@@ -59,6 +60,23 @@ class LocalFilesTests(TestCase):
         self.assertIsNone(await self.read(files, "sound", offset=3))
         self.assertIsNone(await self.read(files, "sound", path=self.path + "-gone"))
         self.assertEqual(await self.read(files, "sound"), [CONTENT])
+
+    async def test_shared_job(self):
+        """The reads of one turn open their segment once for each job, and each has its own outcome."""
+        self.machine.released.set()
+        files, count = self.files(60.0), 2 * MAX_JOB_READS - 2
+        reads = [self.read(files, "hung", path=self.path + "-gone"), self.read(files, "hung", offset=3)]
+        reads += [self.read(files, "hung") for _ in range(count)]
+        self.assertEqual(await gatherResults(reads), [None, None] + [[CONTENT]] * count)
+        self.assertEqual(self.machine.opened, 3)
+
+    async def test_cancelled(self):
+        """A reader that gives up does not harm the others of its job."""
+        files = self.files(60.0)
+        first, second = self.read(files, "sound"), self.read(files, "sound")
+        first.cancel()
+        self.failureResultOf(first, CancelledError)
+        self.assertEqual(await second, [CONTENT])
 
     def copy(self, content, stored, destination):
         with open(self.path, "wb") as file:
