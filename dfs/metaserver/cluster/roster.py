@@ -225,22 +225,28 @@ class Roster:
         if report.node in self._entries or len(self._versions) < MAX_CHUNK_SERVERS:
             self._versions[report.node] = report.version
 
-    def promise(self, numbers: tuple[int, ...], length: int) -> None:
-        """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat."""
+    def promise(self, numbers: tuple[int, ...], length: int, is_stream: bool = True) -> None:
+        """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat.
+
+        :param is_stream: False for a short append, which is no load.  It changes a node's view only where it takes
+            room away (see :meth:`view`).
+        """
         for number in numbers:
             entry = self._entries.get(number)
             if entry is not None:
-                self.changed.add(number)
-                entry.promised += 1
+                takes_room = entry.promised_bytes % CHUNK_SIZE + length >= CHUNK_SIZE
+                if is_stream or takes_room:
+                    self.changed.add(number)
+                entry.promised += is_stream
                 entry.promised_bytes += length
 
-    def withdraw(self, numbers: tuple[int, ...], length: int) -> None:
+    def withdraw(self, numbers: tuple[int, ...], length: int, is_stream: bool = True) -> None:
         """Such a transfer will not come.  A heartbeat may have come in between."""
         for number in numbers:
             entry = self._entries.get(number)
             if entry is not None:
                 self.changed.add(number)
-                entry.promised = max(0, entry.promised - 1)
+                entry.promised = max(0, entry.promised - is_stream)
                 entry.promised_bytes = max(0, entry.promised_bytes - length)
 
     def find(self, name: str) -> int | None:

@@ -46,3 +46,16 @@ class RoomTests(SynchronousTestCase):
         for length, is_left in ((60_000, True), (CHUNK_SIZE, False)):
             roster.promise((1,), length)
             self.assertEqual(has_room(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
+
+    def test_short_appends(self) -> None:
+        """Short appends are no streams, and a node counts as changed just when they take its room away."""
+        roster = Roster(1.0)
+        roster.recorded(1, NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0))
+        entry = roster.entry(1)
+        entry.total = entry.available = 1 << 40
+        for _ in range(200):
+            before = roster.view(1, NodeState.ALIVE)
+            roster.changed.clear()
+            roster.promise((1,), 60_000, is_stream=False)
+            after = roster.view(1, NodeState.ALIVE)
+            self.assertEqual((after.streams, 1 in roster.changed), (0, after.room != before.room))

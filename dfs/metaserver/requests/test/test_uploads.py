@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands
 from dfs.metaserver.background import failure_detector, housekeeping
 from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.leader.allocation import MIN_STREAM
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m
@@ -54,17 +55,18 @@ class UploadingTests(SynchronousTestCase):
 
     def test_small_files_take_little_room(self) -> None:
         """Between two beats thousands of small files find room: each counts its own length, and a retry of a remembered
-        operation nothing (S21, S26)."""
+        operation nothing.  Only a longer file counts as a stream (S21, S26)."""
         cluster = self.cluster(3)
         term = cluster.leader().term
         assert term is not None
-        small = m.CreateUpload(cluster.operation(), "small", 4096, CHUNK_SIZE, 3, 1)
-        before = {view.number: view for view in term.views()}
-        for _ in range(5):
-            cluster.done(small, m.UploadGranted)
-        for view in term.views():
-            self.assertEqual(before[view.number].free - view.free, 4096)
-            self.assertEqual(view.streams - before[view.number].streams, 1)
+        for length, streams in (MIN_STREAM, 1), (4096, 0):
+            small = m.CreateUpload(cluster.operation(), f"small/{length}", length, CHUNK_SIZE, 3, 1)
+            before = {view.number: view for view in term.views()}
+            for _ in range(5):
+                cluster.done(small, m.UploadGranted)
+            for view in term.views():
+                self.assertEqual(before[view.number].free - view.free, length)
+                self.assertEqual(view.streams - before[view.number].streams, streams)
 
     def test_only_what_changed_is_looked_at(self) -> None:
         """An upload costs the same among ten chunk servers and among a thousand: only those are looked at anew of which
