@@ -245,7 +245,7 @@ WRITE_HASH: Setting[str] = Setting(
     "DFS_WRITE_HASH",
     one_of("primary", "all"),
     "primary",
-    "primary: forwarded chunks and a local writer's shards are checked by CRC-32C; all: by SHA-256 as well.",
+    "primary: forwarded chunks and those of a local writer are checked by CRC-32C; all: by SHA-256 as well.",
 )
 SHORT_CIRCUIT: Setting[str] = Setting(
     "DFS_SHORT_CIRCUIT",

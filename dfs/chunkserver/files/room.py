@@ -66,6 +66,13 @@ class Room:
     def left(self, is_upload: bool) -> int:
         """The bytes above the mark for uploads, or else for healing, that no writer counts on.  Blocks.  Raises
         DiskError."""
-        free, marks = self.measure().free, self.marks
-        coming = sum(writer.missing for writer in list(self.writers))  # the set changes on other threads
-        return free - coming - (marks.uploads if is_upload else marks.healing)
+        self.measure()
+        return self.left_when_measured(is_upload)
+
+    def left_when_measured(self, is_upload: bool) -> int:
+        """As :meth:`left`, by the last measurement.  It does not block."""
+        space, marks = self.space, self.marks
+        left = (0 if space is None else space.free) - (marks.uploads if is_upload else marks.healing)
+        for writer in list(self.writers):  # the set changes on other threads
+            left -= writer.missing
+        return left

@@ -58,12 +58,13 @@ def rank_of(usage: Usage, segment_size: int) -> int:
     """How much a segment is worth compacting.  The higher, the less is copied for each byte that is freed."""
     if not usage.whole:
         return NOT_DUE
-    if not usage.live:
+    live = usage.live
+    if not live:
         return EMPTY
-    wasted = PARTS * usage.gone // (usage.gone + usage.live)
+    wasted = PARTS * usage.gone // (usage.gone + live)
     if wasted >= PARTS // 2:
         return SPARSE + wasted - PARTS // 2
-    return SHORT if usage.live * PARTS < segment_size else wasted
+    return SHORT if live * PARTS < segment_size else wasted
 
 
 class SegmentTable:
@@ -113,8 +114,25 @@ class SegmentTable:
             for column in self._columns():
                 column.insert(at, 0)
             self._numbers[at] = number
+        self._set(at, usage)
 
-        self.reclaimable -= self._reclaimable(at)
+    def grow(self, number: int, length: int) -> bool:
+        """Count ``length`` more bytes of replicas in a segment.  Returns False if it is not in the table."""
+        at = self._find(number)
+        if at is None:
+            return False
+        self._lengths[at] = min(self._lengths[at] + length, MAX_LENGTH)
+        # More replicas only lower a rank.  So this is all for most appends.
+        if self._ranks[at] == NOT_DUE:
+            self.on_change(number)
+        else:
+            self._set(at, self._usage(at))
+        return True
+
+    def _set(self, at: int, usage: Usage) -> None:
+        if self._ranks[at] != NOT_DUE:
+            self.reclaimable -= self._gone[at]
+
         self._lengths[at] = min(usage.length, MAX_LENGTH)
         self._gone[at] = min(usage.gone, MAX_LENGTH)
         if usage.whole:
@@ -122,13 +140,16 @@ class SegmentTable:
         else:
             self._states[at] = _DAMAGED
         self._ranks[at] = rank_of(usage, self.segment_size)
-        self.reclaimable += self._reclaimable(at)
-        self.on_change(number)
+
+        if self._ranks[at] != NOT_DUE:
+            self.reclaimable += self._gone[at]
+        self.on_change(self._numbers[at])
 
     def discard(self, number: int) -> None:
         """Forget a segment, if it is there."""
         if (at := self._find(number)) is not None:
-            self.reclaimable -= self._reclaimable(at)
+            if self._ranks[at] != NOT_DUE:
+                self.reclaimable -= self._gone[at]
             for column in self._columns():
                 del column[at]
             self.on_change(number)
@@ -175,9 +196,6 @@ class SegmentTable:
     def _usage(self, at: int) -> Usage:
         state = self._states[at]
         return Usage(self._lengths[at], self._gone[at], state != _DAMAGED, state == _UNPUNCHED)
-
-    def _reclaimable(self, at: int) -> int:
-        return 0 if self._ranks[at] == NOT_DUE else self._gone[at]
 
     def _columns(self) -> tuple[array[int] | bytearray, ...]:
         return self._numbers, self._lengths, self._gone, self._states, self._ranks

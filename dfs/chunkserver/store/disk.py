@@ -178,7 +178,7 @@ class StoreDisk:
 
     def check_writable(self) -> None:
         """Raises DiskFailed once the disk takes no more writes."""
-        if self.failure:
+        if self.condition.reason:
             raise DiskFailed(f"{self.node} takes no more writes: its disk failed ({self.failure})", nodes=(self.node,))
 
     # ---- free space -----------------------------------------------------------------------------
@@ -214,7 +214,7 @@ class StoreDisk:
     def is_below(self, mark: int) -> bool:
         """Whether the disk works, and its file system had fewer free bytes when it was last measured."""
         space = self.room.space
-        return space is not None and self.is_space_known and not self.failure and space.free < mark
+        return space is not None and space.free < mark and self.is_space_known and not self.failure
 
     @property
     def refusal(self) -> str:
@@ -224,8 +224,10 @@ class StoreDisk:
         if space is not None and not space.has_inodes:
             return "no inodes are left"
         reason, at = self._refused
+        if not reason or self._runtime.reactor.seconds() - at > REFUSED:
+            return ""
         is_full = space is not None and space.free <= self.room.marks.uploads
-        return "" if is_full or not reason or self._runtime.reactor.seconds() - at > REFUSED else reason
+        return "" if is_full else reason
 
     async def _measure_and_tell(self) -> None:
         await self.measure()

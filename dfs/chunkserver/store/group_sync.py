@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
-from twisted.internet.defer import Deferred
+from attrs import define
+from twisted.internet.defer import Deferred, fail
+from twisted.python.failure import Failure
 
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.files.segment_writer import Exclusive, Mark, NewRecord, Outcome, Record, Work
@@ -19,7 +21,7 @@ from dfs.disk.errors import DiskError
 from dfs.protocol.errors import Busy, DFSError
 
 GROUP = 4 << 20
-"""Bytes made durable by one sync, about."""
+"""Bytes after which a group takes no further batch."""
 
 WAITING = 64 << 20
 """Bytes that may wait for their turn; above it Busy."""
@@ -38,6 +40,15 @@ def weight(work: Work | NewFile) -> int:
             return BODY
 
 
+@define
+class _Batch(Generic[_Work]):
+    """Pieces of work that were added together, and share a sync."""
+
+    work: Sequence[_Work]
+    weight: int
+    done: Deferred[list[Any]]
+
+
 class GroupSync(Generic[_Work]):
     """Hands work to a thread, one group at a time.
 
@@ -51,28 +62,30 @@ class GroupSync(Generic[_Work]):
     ) -> None:
         self.syncs = 0
         self._run, self._told = run, told
-        self._waiting: deque[tuple[_Work, Deferred[Any]]] = deque()
+        self._waiting: deque[_Batch[_Work]] = deque()
         self._bytes = 0
         self._working = False
         self._gathering = 0
-        self._task: Deferred[None] | None = None
 
     def add(self, work: _Work) -> Deferred[Any]:
         """
         Queue work for the next sync.  The Deferred fires with its outcome once it is durable, or fails with a DFSError.
         Raises Busy.
         """
-        return self.add_all((work,))[0]
+        return self.add_all((work,)).addCallback(_only_outcome)
 
-    def add_all(self, work: Sequence[_Work]) -> list[Deferred[Any]]:
-        """As :meth:`add` for pieces that wait for one another; Busy is raised for all or none."""
+    def add_all(self, work: Sequence[_Work]) -> Deferred[list[Any]]:
+        """
+        Queue a batch for the next sync.  The Deferred fires with an outcome or a DFSError for each piece, and fails
+        where the whole group has failed.  Raises Busy.
+        """
         if self._bytes > WAITING:
             raise Busy("too many small chunks are waiting for the disk")
-        added: list[tuple[_Work, Deferred[Any]]] = [(each, Deferred()) for each in work]
-        self._waiting += added
-        self._bytes += sum(map(weight, work))
+        batch = _Batch(work, sum(map(weight, work)), Deferred())
+        self._waiting.append(batch)
+        self._bytes += batch.weight
         self._kick()
-        return [done for _, done in added]
+        return batch.done
 
     @contextmanager
     def together(self) -> Iterator[None]:
@@ -86,35 +99,48 @@ class GroupSync(Generic[_Work]):
 
     def _kick(self) -> None:
         if self._waiting and not self._working and not self._gathering:
-            self._working = True
-            self._task = Deferred.fromCoroutine(self._work())
+            self._start_group()
 
-    async def _work(self) -> None:
-        try:
-            while self._waiting:
-                group = self._next()
-                self.syncs += 1
-                try:
-                    outcomes: Sequence[Outcome] = await self._run([work for work, _ in group])
-                except Exception as error:  # noqa: BLE001 - each of the group hears it
-                    for _, done in group:
-                        done.errback(error)
-                    continue
-                for (_, done), outcome in zip(group, outcomes, strict=True):
-                    if isinstance(outcome, DiskError):
-                        done.errback(self._told(outcome))
-                    elif isinstance(outcome, DFSError):
-                        done.errback(outcome)
-                    else:
-                        done.callback(outcome)
-        finally:
-            self._working = False
-
-    def _next(self) -> list[tuple[_Work, Deferred[Any]]]:
-        group: list[tuple[_Work, Deferred[Any]]] = []
+    def _start_group(self) -> None:
+        group: list[_Batch[_Work]] = []
+        work: list[_Work] = []
         length = 0
         while self._waiting and length < GROUP:
-            group.append(self._waiting.popleft())
-            length += weight(group[-1][0])
+            batch = self._waiting.popleft()
+            group.append(batch)
+            work += batch.work
+            length += batch.weight
         self._bytes -= length
-        return group
+
+        self._working = True
+        self.syncs += 1
+        try:
+            running = self._run(work)
+        except Exception:  # noqa: BLE001 - each of the group hears it
+            running = fail()
+        running.addBoth(self._group_ended, group)  # type: ignore[unused-awaitable]
+
+    def _group_ended(self, result: Sequence[Outcome] | Failure, group: Sequence[_Batch[_Work]]) -> None:
+        """Answer each batch.  What their callers add meanwhile goes into the next group."""
+        if isinstance(result, Failure):
+            for batch in group:
+                batch.done.errback(result)
+        else:
+            outcomes = [self._told(each) if isinstance(each, DiskError) else each for each in result]
+            start = 0
+            for batch in group:
+                end = start + len(batch.work)
+                batch.done.callback(outcomes[start:end])
+                start = end
+
+        self._working = False
+        if self._waiting:
+            self._start_group()
+
+
+def _only_outcome(outcomes: Sequence[Outcome]) -> Outcome:
+    """The outcome of a batch of one piece.  Raises it, if it is an error."""
+    (outcome,) = outcomes
+    if isinstance(outcome, DFSError):
+        raise outcome
+    return outcome

@@ -29,7 +29,6 @@ LAST = b"\xff" * POSITION.size  # above every position
 Position = bytes
 Change = bytes  # a record, or a key
 _LISTED = struct.Struct(">QIQIQ8x")
-_PLACE = struct.Struct(">32xII")
 _NO_SEGMENT = bytes(4)
 
 
@@ -80,11 +79,18 @@ class ReplicaIndex:
 
     def place(self, ref: ChunkRef) -> Place | None:
         """Where the replica is packed; None where it has a file of its own, or is not held."""
+        found = self.locate(ref)
+        return None if found is None else found[1]
+
+    def locate(self, ref: ChunkRef) -> tuple[int, Place | None] | None:
+        """The length of a replica and its :meth:`place`, with one search.  None if it is not held."""
         key = KEY.pack(ref.file_id, ref.index, ref.generation)
         block = self._blocks[bisect_right(self._firsts, key) - 1]
         at, is_there = block.search(key)
-        segment, offset = _PLACE.unpack(block.record(at)) if is_there else (0, 0)
-        return Place(segment, offset) if segment else None
+        if not is_there:
+            return None
+        _, _, _, length, _, segment, offset = RECORD.unpack(block.record(at))
+        return length, Place(segment, offset) if segment else None
 
     def generations(self, file_id: FileId, index: int) -> list[ListedReplica]:
         """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""

@@ -16,6 +16,8 @@ from dfs.chunkserver.store.store import ChunkStore, OpenReport
 from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, keeping, put, sha256_of, store_on
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.blocks import piece_crcs
+from dfs.protocol.errors import DFSError
+from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
@@ -79,6 +81,10 @@ class PackedCase(SynchronousTestCase):
 
     def run_now(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         return self.successResultOf(Deferred.fromCoroutine(work))
+
+    def begin_put(self, puts: list[SmallPut]) -> Deferred[list[HeldReplica | DFSError]]:
+        """Begin to store a batch, without waiting for it."""
+        return Deferred.fromCoroutine(self.store.put_small(puts))
 
     def put(self, *file_ids: int, length: int = 1000) -> None:
         """Store them, one group each."""

@@ -47,6 +47,11 @@ class TableTests(SynchronousTestCase):
             if draw.random() < 0.3:
                 table.discard(number)
                 model.pop(number, None)
+            elif draw.random() < 0.4:
+                length = draw.randrange(1, 20) * PAGE
+                self.assertEqual(table.grow(number, length), number in model)
+                if number in model:
+                    model[number] = model[number]._replace(length=model[number].length + length)
             else:
                 whole = draw.random() < 0.9
                 each = usage(draw.randrange(100), draw.randrange(40), whole, whole and draw.random() < 0.3)

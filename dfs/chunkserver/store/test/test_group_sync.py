@@ -20,7 +20,7 @@ class TogetherTests(PackedCase):
         self.store = self.start(threads)
         self.successResultOf(self.store.put_small([small(1)]))
         threads.held = True
-        done = [self.store.put_small([small(first + each) for each in range(3)]) for first in (2, 5, 8)]
+        done = [self.begin_put([small(first + each) for each in range(3)]) for first in (2, 5, 8)]
         while threads.waiting:
             threads.release()
         outcomes = [[type(outcome) for outcome in self.successResultOf(each)] for each in done]
@@ -33,8 +33,8 @@ class TogetherTests(PackedCase):
         self.disk.end_process()
         self.store = self.start(threads)
         threads.held = True
-        batch = self.store.put_small([small(1), small(2)])
-        again = self.store.put_small([small(2), small(3)])
+        batch = self.begin_put([small(1), small(2)])
+        again = self.begin_put([small(2), small(3)])
         deleted: list[str] = []
 
         async def work() -> None:

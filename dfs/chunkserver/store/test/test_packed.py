@@ -85,7 +85,7 @@ class StoreTests(PackedCase):
         self.store = self.start(threads)
         first = self.successResultOf(self.store.put_small([small(1)]))
         threads.held = True
-        done = [self.store.put_small([small(file_id)]) for file_id in range(2, 30)]
+        done = [self.begin_put([small(file_id)]) for file_id in range(2, 30)]
         before = self.syncs()
         self.assertNoResult(done[0])
         self.assertIsInstance(first[0], HeldReplica)
@@ -107,7 +107,7 @@ class StoreTests(PackedCase):
         self.store = self.start(threads)
         self.put(9)
         threads.held = True
-        done = [self.store.put_small([small(file_id)]) for file_id in (1, 2)]
+        done = [self.begin_put([small(file_id)]) for file_id in (1, 2)]
         resting = self.store.disk.idle()
         threads.release()
         self.clock.advance(0)
@@ -232,6 +232,19 @@ class StoreTests(PackedCase):
         self.assertEqual((self.held(), self.report.damaged), ([1, 2, 5], 0))
         self.assertTrue(all(self.holds(file_id) for file_id in (1, 2, 5)))
 
+    def test_filler_needs_no_measurement(self) -> None:
+        """An append over filler takes no space, so the disk is not asked for its own.  It is refused all the same once
+        a measurement has found no room, and the append that uses it up measures by itself (S21)."""
+        for is_measured, stored in (True, 0), (False, 2):
+            self.disk = SimulatedDisk()
+            self.store = self.start(rules=evolve(PACK, marks=keeping(1 << 20)))
+            self.put(1, 2)  # three pages, and as many of filler
+            self.disk.capacity = self.disk.used + (1 << 19)
+            if is_measured:
+                self.run_now(self.store.disk.measure())
+            outcomes = [self.run_now(self.store.put_small([small(file_id)]))[0] for file_id in range(3, 8)]
+            self.assertEqual([type(each) for each in outcomes], [HeldReplica] * stored + [NoSpace] * (5 - stored))
+
     def test_reserve_beside_large_chunks(self) -> None:
         """What the writes of large chunks have still to bring counts as taken, until they end (S21)."""
         content = bytes_of(1, 4 * SMALL)
@@ -277,7 +290,7 @@ class StoreTests(PackedCase):
         self.store = self.start(threads)
         self.put(9)
         threads.held = True
-        done = [self.store.put_small([small(file_id)]) for file_id in (1, 2, 3)]
+        done = [self.begin_put([small(file_id)]) for file_id in (1, 2, 3)]
         self.disk.inject("sync", self.layout.segments)
         threads.release()
         length = len(self.content())

@@ -1,14 +1,19 @@
 """Shared memory and the files of chunk servers, for a client on their machine in a simulated cluster."""
 
+import weakref
+
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
+from dfs.chunkserver.neighbour import KEEP_MAPPED
+from dfs.client.small import small
 from dfs.client.upload import shared
 from dfs.protocol.errors import FileExists
 from dfs.protocol.messages import StoreFiles
 from dfs.simulation.scenarios import neighbours
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coded_uploads import delete_all
+from dfs.simulation.scenarios.coding import findings
 from dfs.simulation.scenarios.scenario import Scenario, run_scenario
 from dfs.simulation.scenarios.test.case import SEED, ScenarioCase
 
@@ -48,6 +53,46 @@ class NeighbourScenarios(ScenarioCase):
         self.patch(shared, "code", then_spoil)
         self.run_script(neighbours.beside)
         self.assertEqual(len(spoilt), 1)
+
+    def test_small_file_changes_after_its_hash(self):
+        """No server hashes a small file in shared memory, but its CRC finds a byte that has changed (S83)."""
+        describe, spoilt = small.as_copy, []
+
+        def then_spoil(slot, *arguments):
+            chunk = describe(slot, *arguments)
+            spoilt.append(chunk)
+            slot.view[7] ^= 1
+            return chunk
+
+        async def script(env):
+            _, client = await warmed(env)
+            self.patch(small, "as_copy", then_spoil)
+            await put_all(env, client, [4096], "d/spoilt/")
+            self.assertFalse(await findings(env))
+            await env.check_readable()
+
+        self.run_script(script)
+        self.assertEqual(len(spoilt), 1)
+
+    def test_stays_mapped(self):
+        """The servers keep a view of the writer's memory between two puts, and none at rest."""
+
+        async def script(env):
+            _, client = await warmed(env)
+            machine, views = env.cluster.machine, []
+            map_memory = machine.map_memory
+
+            def watched(address):
+                views.append(weakref.ref(view := map_memory(address)))
+                return view
+
+            self.patch(machine, "map_memory", watched)
+            await put_all(env, client, [4096], "d/mapped/")
+            self.assertEqual([view() is not None for view in views], [True] * 3)
+            await env.sleep(KEEP_MAPPED)
+            self.assertEqual([view() for view in views], [None] * 3)
+
+        self.run_script(script)
 
     def run_script(self, script):
         self.assertEqual(run_scenario(Scenario("S83", "", script, neighbours.BESIDE), SEED).violations, ())
