@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Callable, Sequence
@@ -13,11 +14,11 @@ from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.commands.status import mirror_line
+from dfs.cli.commands.status import folder_title, mirror_line
 from dfs.cli.confirm import confirm as ask_user
 from dfs.cli.confirm import yes_flag
 from dfs.cli.connect import folder_login, meta_addresses, open_client
-from dfs.cli.errors import CommandFailed
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.output import Bar, count, print_json, printable, show_time
@@ -25,16 +26,18 @@ from dfs.cli.sync import Printer, service_flags, transfer_options
 from dfs.client import logins
 from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.errors import DFSError
+from dfs.client.errors import BadRequest, DFSError
 from dfs.client.folders import under
 from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.mirror import check as checking
 from dfs.client.sync.mirror import recover
 from dfs.client.sync.mirror.options import INTERVAL, SLOWEST, MirrorOptions, Setup, check_logins, check_place, prefix_of
-from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import S3, SCHEME, TransferOptions
-from dfs.protocol.messages.mirrors import RESTORED
+from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
+from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, REPLICATION
 from dfs.runtime.settings import Settings
@@ -42,7 +45,10 @@ from dfs.runtime.units import format_size
 
 MAX_TOLD = 10_000
 AGAIN = "run the same command again to continue"
+MAX_KEY_FILE = 4096  # bytes
+KEEP_KEY = "Copy it to another place now. Without it a restore brings the files, but no users and no keys."
 EXAMPLES = """examples:
+  dfs mirror run NAME s3://backup --profile offsite          a mirror of all buckets
   dfs mirror run NAME s3://backup/photos --profile offsite   to a bucket
   dfs mirror run NAME dfs:photos --from first.login          typed at the second site
   dfs mirror run NAME dfs:photos --to second.login           typed at the first site"""
@@ -80,7 +86,8 @@ class Journal(Printer):
             parts += [f"{result.refused} refused"] * bool(result.refused) + ["not finished"] * (not result.finished)
             sums = {name: value for name, value in asdict(result).items() if name not in ("folder", "time_ms")}
             time = show_time(result.time_ms)
-            self.say(f"{result.folder} as of {time}: {', '.join(parts)}", time=time, **sums)
+            title = folder_title(result.folder)
+            self.say(f"{title} as of {time}: {', '.join(parts)}", time=time, folder=result.folder, **sums)
             sys.stdout.flush()
 
 
@@ -123,7 +130,7 @@ def mirror_options(options: argparse.Namespace) -> MirrorOptions:
 
 async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, Journal(options.json, bar, options.once))
-    return int(not (await Runner(setup, mirror_options(options)).run()).is_complete)
+    return int(not (await MirrorRunner(setup, mirror_options(options)).run()).is_complete)
 
 
 async def check(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
@@ -156,6 +163,8 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     setup = setup_of(options, settings, runtime, printer := Printer(options.json, bar))
+    if options.all:
+        return await _restore_all(options, setup, printer)
     done = await recover.restore(
         setup, options.target, options.folder, options.force, options.at, options.without_locks
     )
@@ -165,7 +174,62 @@ async def restore(options: argparse.Namespace, settings: Settings, runtime: Runt
     return printer.tally.finish(title, missing=done.missing, complete=is_complete) or int(not is_complete)
 
 
-async def add(client: Client, options: argparse.Namespace) -> int:
+async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Printer) -> int:
+    key = _read_key(options.backup_key) if options.backup_key else None
+    done = await restore_all(setup, options.target, key, options.force, options.at)
+    title = f"{count(done.buckets, 'bucket')} and {count(done.users, 'user')}"
+    title += "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
+    title += "" if done.is_complete else ", not complete"
+    outcome = {"buckets": done.buckets, "users": done.users, "missing": done.missing, "complete": done.is_complete}
+    code = printer.tally.finish(title, **outcome)
+    if done.is_complete and not options.json:
+        print("Admin's own key and all `login1:` lines are new with this cluster. The other S3 keys work as before.")
+    return code or int(not done.is_complete)
+
+
+def _read_key(path: str) -> BackupKey:
+    """Raises CommandFailed."""
+    try:
+        with open(path, encoding="ascii", errors="replace") as file:
+            return BackupKey.parse(file.read(MAX_KEY_FILE))
+    except OSError as error:
+        raise CommandFailed(f"cannot read {path}: {error.strerror}", "name the file with the backup key", 2) from None
+    except BadRequest as error:
+        raise CommandFailed(f"{path} holds no backup key, or a mistyped one", error.hint, 2) from None
+
+
+def _key_for_new_mirror(path: str, runtime: Runtime) -> BackupKey:
+    """The key in this file, which is made if there is none.  It is on disk before the cluster uses it."""
+    try:
+        with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
+            file.write(BackupKey(runtime.entropy(KEY_LENGTH)).line() + "\n")
+            file.flush()
+            os.fsync(file.fileno())
+    except FileExistsError:
+        pass  # a mirror that goes on after a restore keeps its key
+    except OSError as error:
+        raise CommandFailed(f"cannot write {path}: {error.strerror}", "name another file for the key", 2) from None
+    return _read_key(path)
+
+
+async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    key = _key_for_new_mirror(options.backup_key, runtime)
+    await client.mirrors.add_all(options.name, key=key.line(), user=options.user, alarm_after=options.alarm_after)
+    text = f"added the mirror {options.name} of all buckets and users; `dfs mirror run` does the copying\n"
+    text += f"The backup key is in {printable(options.backup_key)}. {KEEP_KEY}"
+    return shared.report(options, text, name=options.name, folder=ALL_BUCKETS, backup_key=options.backup_key)
+
+
+async def exempt(client: Client, options: argparse.Namespace) -> int:
+    await client.mirrors.exempt(options.bucket, not options.off)
+    what = "a backup is expected again" if options.off else "no backup is needed"
+    text = printable(f"{folder_title(options.bucket)}: {what}")
+    return shared.report(options, text, folder=options.bucket, exempt=not options.off)
+
+
+async def add(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    if options.all:
+        return await _add_all(client, options, runtime)
     await shared.known_folder(client, options.folder)
     await client.mirrors.add(options.name, options.folder, user=options.user, alarm_after=options.alarm_after)
     text = f"added the mirror {options.name} of {printable(options.folder)}; `dfs mirror run` does the copying"
@@ -189,10 +253,11 @@ async def remove(client: Client, options: argparse.Namespace) -> int:
 
 async def confirm(client: Client, options: argparse.Namespace) -> int:
     is_restored = (await client.mirrors.find(options.name)).mirror.doubted == RESTORED
-    held = await client.mirrors.confirm(options.name, always=options.always, count=options.count)
+    held = await client.mirrors.confirm(options.name, always=options.always, count=options.count, bucket=options.bucket)
     if is_restored:
         return shared.report(options, f"the mirror {options.name} begins anew with a first round", name=options.name)
     what = "all deletes from now on" if options.always else f"the {count(held, 'delete')} that it holds back"
+    what += "" if options.bucket is None else printable(f" in {folder_title(options.bucket)}")
     return shared.report(options, f"the mirror {options.name} carries out {what}", name=options.name, deletes=held)
 
 
@@ -208,6 +273,11 @@ def _folder(text: str) -> str:
         text = SCHEME + under(flags.prefix(text.removeprefix(SCHEME)))
     prefix_of(text)
     return text
+
+
+def _bucket(text: str) -> str:
+    """A top folder, or "" for the files outside buckets."""
+    return "" if text == "/" else shared.top(text)
 
 
 def _place(text: str) -> str:
@@ -232,7 +302,10 @@ def _name_flag(parser: Parser) -> None:
 
 def _add_flags(parser: Parser) -> None:
     _name_flag(parser)
-    shared.folder_flag(parser)
+    parser.add_argument("folder", nargs="?", type=shared.top, help="the bucket to copy, unless --all is given")
+    parser.add_argument("--all", action="store_true", help="copy all buckets, also future ones, and the users")
+    text = "with --all: the file with the key that encrypts the users; it is made if it is missing"
+    parser.add_argument("--backup-key", metavar="FILE", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(
         "--alarm-after", type=flags.duration, default=ALARM_AFTER, metavar="TIME",
@@ -240,8 +313,27 @@ def _add_flags(parser: Parser) -> None:
     )  # fmt: skip
 
 
+def _check_add(options: argparse.Namespace) -> None:
+    _check_scope(options, "photos")
+    if options.all and not options.backup_key:
+        raise UsageError("--all needs a file for the key that encrypts the users", "add --backup-key backup.key")
+
+
+def _check_scope(options: argparse.Namespace, example: str) -> None:
+    if options.all == (options.folder is not None):
+        raise UsageError(f"name one bucket, such as {example}, or give --all", "")
+    if options.backup_key and not options.all:
+        raise UsageError("--backup-key works only with --all", "the copy of one bucket has no users")
+
+
+def _exempt_flags(parser: Parser) -> None:
+    parser.add_argument("bucket", type=_bucket, help="a bucket, or / for the files outside buckets")
+    parser.add_argument("--off", action="store_true", help="take the mark away")
+
+
 def _confirm_flags(parser: Parser) -> None:
     _name_flag(parser)
+    parser.add_argument("--bucket", type=_bucket, help="of a mirror of all buckets: only in this one")
     parser.add_argument("--count", type=flags.at_least_one, metavar="N", help="only if it holds back just so many")
     parser.add_argument("--always", action="store_true", help="never hold deletes back again, as for a spool folder")
 
@@ -286,7 +378,10 @@ def _promote_flags(parser: Parser) -> None:
 
 def _restore_flags(parser: Parser) -> None:
     parser.add_argument("target", metavar="copy", type=_place, help="the target of the former mirror")
-    parser.add_argument("folder", type=_folder, help=f"the folder of this cluster that gets it, as {SCHEME}FOLDER")
+    text = f"the folder of this cluster that gets it, as {SCHEME}FOLDER, unless --all is given"
+    parser.add_argument("folder", nargs="?", type=_folder, help=text)
+    parser.add_argument("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
+    parser.add_argument("--backup-key", metavar="FILE", help="with --all: restore the users and their keys too")
     parser.add_argument("-f", "--force", action="store_true", help="replace files that differ from the copy")
     parser.add_argument("--at", metavar="TIME", help=f"take the copy as it was at this time, {TIMES}")
     text = "restore a folder that had object lock into one that does not lock new files"
@@ -296,7 +391,9 @@ def _restore_flags(parser: Parser) -> None:
 
 def _check_sides(options: argparse.Namespace) -> None:
     folder, copy = _logins(options)
-    may_be_one = options.action == "restore" and options.at is not None  # the copy's past, into its own cluster
+    if options.action == "restore":
+        _check_scope(options, f"{SCHEME}photos")
+    may_be_one = options.action == "restore" and (options.at is not None or options.all)  # into the copy's cluster
     words = "--from FILE" if options.action == "restore" else "--from FILE or --to FILE"
     check_logins(options.target, transfer_options(options), bool(copy), bool(folder) or may_be_one, words)
     if options.action == "run":
@@ -313,7 +410,7 @@ def parse_run(words: Sequence[str]) -> argparse.Namespace:
 
 
 MIRROR = (
-    Action("add", "Add a mirror of a top folder.", Command(add, _add_flags)),
+    Action("add", "Add a mirror of all buckets and users, or of one bucket.", Command(add, _add_flags, _check_add)),
     Action("list", "Show the mirrors, and how far behind each is.", Command(show), "ls"),
     Action("remove", "Remove a mirror. Its target keeps its files.", Command(remove, _name_flag), "rm"),
     Action(
@@ -325,9 +422,10 @@ MIRROR = (
         Command(check, _check_flags, _check_sides, progress="check"),
     ),
     Action("confirm", "Let a mirror carry out the deletes that it holds back.", Command(confirm, _confirm_flags)),
+    Action("exempt", "Mark a bucket as needing no backup.", Command(exempt, _exempt_flags)),
     Action("promote", "Use a copy in this cluster in place of its source.", Command(promote, _promote_flags)),
     Action(
-        "restore", "Fetch a copy into a folder of this cluster.",
+        "restore", "Fetch a copy into this cluster: everything, or one bucket.",
         Command(restore, _restore_flags, _check_sides, progress="restore", if_interrupted=AGAIN),
     ),
 )  # fmt: skip

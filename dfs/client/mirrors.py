@@ -7,14 +7,14 @@ from collections.abc import Callable
 from dfs.client.admin.mirrors import MirrorRecords
 from dfs.client.many import OnFileDone
 from dfs.client.progress import Observer
-from dfs.client.results import CheckResult, MirrorStatus, Mismatch, RoundResult
+from dfs.client.results import CheckResult, MirrorStatus, Mismatch, RestoreResult, RoundResult
 from dfs.protocol.security.logins import Login
 
 __all__ = ["MirrorStatus", "Mirrors"]
 
 
 class Mirrors(MirrorRecords):
-    """``fs.mirrors``: add, run, check and remove mirrors.  Only admins change them."""
+    """``fs.mirrors``: add, run, check, restore and remove mirrors.  Only admins change them."""
 
     # The calls import dfs.client.sync when they run, so that programs that do not sync start sooner.
 
@@ -83,3 +83,34 @@ class Mirrors(MirrorRecords):
         return await calls.check_mirror(
             self._context, name, target, source_login, target_login, transfer, recorder, repair
         )
+
+    async def restore_all(
+        self,
+        copy: str,
+        *,
+        key: str = "",
+        login: Login | str | None = None,
+        force: bool = False,
+        at: str | None = None,
+        parallel: int | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+        told: OnFileDone | None = None,
+        progress: Observer | None = None,
+    ) -> RestoreResult:
+        """Bring the target of a mirror of all buckets into this cluster, as `dfs mirror restore --all` does.  It can
+        be repeated.  Look at ``is_complete`` of the result.  Warnings go to Twisted's log.
+
+        :param copy: ``s3://BUCKET/PREFIX``, or ``dfs:FOLDER``.
+        :param key: the backup key that :meth:`add_all` returned.  Without it the users do not come back.
+        :param login: for the cluster that has the copy, unless that is this one.
+        :param force: replace files that differ from the copy.
+        :param at: take the copy as it was at this time.
+        :param told: is called for each file, and for everything that fails.
+        :raises PermissionDenied: the backup was made with another key.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
+        recorder = calls.MirrorRecorder(told, None, progress)
+        return await calls.restore_mirror(self._context, copy, key, login, transfer, recorder, force, at)

@@ -121,6 +121,7 @@ class ImportResult:
 class MirrorStatus:
     """A mirror, and how far it is.
 
+    :ivar folder: ``*`` for a mirror of all buckets.
     :ivar user: who may run it, besides admins.
     :ivar target: where it last ran to, or "".
     :ivar state: ``behind`` if the lag is longer than ``alarm_seconds``.
@@ -188,3 +189,23 @@ class CheckResult:
     def is_equal(self) -> bool:
         """Whether no difference is left."""
         return self.missing + self.different + self.extra <= self.repaired
+
+
+@frozen
+class RestoreResult:
+    """A restore of all buckets, from a backup whose last round was at ``time_ms``, or None if none has ended.
+
+    :ivar buckets, users: how many have come back.
+    :ivar failed: how many files, buckets, locks and users could not be brought.  Each was named.
+    :ivar missing: the backup lacks at least so many files that the mirror had recorded.
+    """
+
+    time_ms: int | None
+    buckets: int
+    users: int
+    failed: int
+    missing: int
+
+    @property
+    def is_complete(self) -> bool:
+        return self.time_ms is not None and not self.failed and not self.missing

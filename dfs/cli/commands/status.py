@@ -15,6 +15,7 @@ from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client import logins
+from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
@@ -24,6 +25,7 @@ from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, rounded
 from dfs.disk.probe import DiskState
+from dfs.protocol.messages import ALL_BUCKETS
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
@@ -33,6 +35,7 @@ from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
+MAX_UNPROTECTED_NAMED = 5
 HOLDERS = ("files", "trash", "versions", "snapshots", "uploads", "other")
 CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.FAILED: "FAILED"}
 
@@ -89,6 +92,24 @@ def stored(health: Health, document: dict[str, Any]) -> str:
     return "; ".join(parts)
 
 
+def folder_title(folder: str) -> str:
+    """What a mirror copies."""
+    return {ALL_BUCKETS: "all buckets", "": "files outside buckets"}.get(folder, folder)
+
+
+def unprotected_lines(health: Health) -> list[str]:
+    """Name the largest buckets that have no finished backup."""
+    if health.unprotected is None or not health.unprotected.buckets:
+        return []
+    buckets = sorted(health.unprotected.buckets, key=lambda each: -each.bytes)
+    named = [f"{folder_title(each.folder)} ({format_size(each.bytes)})" for each in buckets[:MAX_UNPROTECTED_NAMED]]
+    if others := buckets[MAX_UNPROTECTED_NAMED:]:
+        over = "over " * health.unprotected.is_cut
+        named.append(f"and {over}{len(others)} more ({over}{format_size(sum(each.bytes for each in others))})")
+    hint = "`dfs mirror add --help` shows how to make one; `dfs mirror exempt BUCKET` marks a bucket that needs none"
+    return [printable(f"backup  missing for {', '.join(named)}"), f"        {hint}"]
+
+
 def mirror_line(mirror: dict[str, Any]) -> str:
     """How far a mirror is, and what is in its way."""
     lag = format_duration(mirror["lag_seconds"])
@@ -101,7 +122,7 @@ def mirror_line(mirror: dict[str, Any]) -> str:
         parts.append(f"{count(mirror['held_deletes'], 'delete')} held back")
     if mirror["keeps_past"] is False:
         parts.append("the target keeps no past")
-    where = mirror["folder"] + (f" to {mirror['target']}" if mirror["target"] else "")
+    where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")
     return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))
 
 
@@ -235,7 +256,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     if room := stored(health, document):
         lines += _labelled("stored", [room])
     lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]
-    lines += backup_lines(health) + version_lines(health.layout)
+    lines += unprotected_lines(health) + backup_lines(health) + version_lines(health.layout)
     lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
@@ -261,6 +282,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "metadata_backup": health.backups and backup_document(health.backups),
+        "no_backup": health.unprotected and unprotected_document(health.unprotected),
         "versions": health.layout.versions,
         "problems": [
             {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}

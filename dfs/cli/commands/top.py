@@ -27,7 +27,8 @@ ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
      "GetTicket", "GetSigningKey", "GetChosenSigningKey", "CheckSignature",
-     "ListEvents", "ListNodes", "GetCoding", "GetSafety", "GetTrends", "GetNotifications", "ListMirrors", "ReportDisks",
+     "ListEvents", "ListNodes", "GetCoding", "GetSafety", "GetTrends", "GetNotifications", "ListMirrors",
+     "ListUnprotected", "ReportDisks",
      "GetSpace", "GetBacklog")
 )  # fmt: skip
 """What an idle cluster, an open console and this command ask all the time."""

@@ -15,7 +15,7 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.mirror import Journal, mirror_options, parse_run, setup_of
 from dfs.cli.output import Bar, printable
 from dfs.client.logins import Login
-from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -47,7 +47,7 @@ class LogJournal(Journal):
 class MirrorService(Service):
     """:param end: ends this server with a sentence.  `dfs serve` starts it again after a while."""
 
-    def __init__(self, runner: Runner, end: Callable[[str], None]) -> None:
+    def __init__(self, runner: MirrorRunner, end: Callable[[str], None]) -> None:
         self._runner, self._end = runner, end
 
     def startService(self) -> None:
@@ -74,4 +74,4 @@ class MirrorService(Service):
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: object) -> MirrorService:
     journal = LogJournal(False, Bar("", sys.stderr, False), False)
     setup = setup_of(options.command, options.settings, runtime, journal, options.login)
-    return MirrorService(Runner(setup, mirror_options(options.command)), end)
+    return MirrorService(MirrorRunner(setup, mirror_options(options.command)), end)

@@ -12,7 +12,7 @@ from dfs.client.history import milliseconds
 from dfs.client.names import check_name
 from dfs.client.results import MirrorStatus
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 
 ALARM_AFTER = 900.0
 
@@ -25,6 +25,11 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         lag_ms / 1000, mirror.alarm_ms / 1000, mirror.position_ms if mirror.position else None,
         report.refused, report.held_deletes, report.problem, report.keeps_past,
     )  # fmt: skip
+
+
+def unprotected_document(found: m.Unprotected) -> dict[str, Any]:
+    """The buckets without a backup, for JSON.  With ``more`` there are others too."""
+    return {"buckets": [{"folder": each.folder, "bytes": each.bytes} for each in found.buckets], "more": found.is_cut}
 
 
 class MirrorRecords:
@@ -44,24 +49,59 @@ class MirrorRecords:
             check_name(text)
         await self._change(m.AddMirror, name, under(folder), user, milliseconds(alarm_after))
 
+    async def add_all(self, name: str, *, key: str = "", user: str = "", alarm_after: float = ALARM_AFTER) -> str:
+        """Add a mirror of all buckets, present and future, with their settings and the users.  Returns the backup key.
+        The cluster does not keep it, and the users cannot be restored without it, so store it in another place.
+
+        :param key: the backup key of an earlier mirror.  By default a new one is made.
+        :param user: who may run it besides admins.  This user needs the rights to read and list all names.
+        """
+        from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey  # here, so that other commands start sooner
+
+        check_name(user or "-")
+        chosen = BackupKey.parse(key) if key else BackupKey(self._context.runtime.entropy(KEY_LENGTH))
+        await self._change(m.AddMirror, name, m.ALL_BUCKETS, user, milliseconds(alarm_after), chosen.public_key)
+        return chosen.line()
+
+    async def unprotected(self) -> m.Unprotected:
+        """The buckets that hold data and have no finished backup, among those that this user may list.  The folder ""
+        stands for the files outside buckets."""
+        return await self._context.ask(m.ListUnprotected(), m.Unprotected)
+
+    async def exempt(self, folder: str, on: bool = True) -> None:
+        """Mark a bucket as needing no backup, so that the status stops naming it.  Mirrors still copy it.
+
+        :param folder: "" stands for the files outside buckets.
+        :param on: False takes the mark away.
+        """
+        check_name(folder or "/")
+        await self._context.mutate(lambda operation: m.SetExempt(operation, under(folder), on), m.Done)
+
     async def list(self) -> builtins.list[MirrorStatus]:
         """The mirrors of the folders that this user may list, by name."""
         return [status_of(each) for each in (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors]
 
     async def remove(self, name: str) -> None:
         """Remove a mirror and its snapshots.  The files at its target stay.  Raises FileNotFound."""
-        await self._change(m.RemoveMirror, name)
+        is_left = (await self._change(m.RemoveMirror, name)).is_whole
+        while is_left and any(each.name == name for each in await self.list()):
+            await self._change(m.RemoveMirror, name)
 
-    async def confirm(self, name: str, *, always: bool = False, count: int | None = None) -> int:
+    async def confirm(
+        self, name: str, *, always: bool = False, count: int | None = None, bucket: str | None = None
+    ) -> int:
         """Let a mirror carry out the deletes that it holds back because most of its folder is gone.  Later deletes
         are not covered.  Returns how many were confirmed.
 
         :param always: it never holds deletes back again.  This is for folders that are often emptied.
         :param count: the ``held_deletes`` that you saw.  Raises PreconditionFailed if there are more or fewer by now.
+        :param bucket: of a mirror of all buckets, confirm only the deletes in this one.
         """
         if count is not None and count < 1:
             raise BadRequest("the count is the number of deletes that are held back, so it is at least 1")
-        return (await self._change(m.ConfirmDeletes, name, always, count or 0)).report.held_deletes
+        check_name(bucket or "/")
+        folder = None if bucket is None else under(bucket)
+        return (await self._change(m.ConfirmDeletes, name, always, count or 0, folder)).report.held_deletes
 
     async def find(self, name: str) -> m.MirrorLag:
         """For `dfs mirror run`: the record of a mirror.  Raises FileNotFound."""
@@ -69,6 +109,29 @@ class MirrorRecords:
             if each.mirror.name == name:
                 return each
         raise FileNotFound(f"there is no mirror named {name!r} that you may see", "an admin runs `dfs mirror add`")
+
+    async def buckets(self, name: str, start: str = "", only: bool = False) -> m.MirrorBucketPage:
+        """For `dfs mirror run`: the buckets in which a mirror of all buckets has work, or ``only`` one bucket."""
+        return await self._context.ask(m.ListMirrorBuckets(name, start, only), m.MirrorBucketPage)
+
+    async def sealed_users(self, name: str, known: bytes) -> tuple[m.SealedUsers, bytes]:
+        """For `dfs mirror run`: the users, sealed.  The bytes are empty if the users have the ``known`` digest."""
+        first = await self._context.ask(m.GetSealedUsers(name, known, 0), m.SealedUsers)
+        data = bytearray(first.piece)
+        while first.digest != known and len(data) < first.length:
+            later = await self._context.ask(m.GetSealedUsers(name, known, len(data)), m.SealedUsers)
+            if later.edition != first.edition:
+                raise Unavailable("the users were changed while they were saved", "try again")
+            data += later.piece
+        return first, bytes(data)
+
+    async def restore_account(self, user: m.User, terms: m.UserTerms, key: m.SavedKey | None) -> None:
+        """For `dfs mirror restore`: bring a user back, and with it one key."""
+        await self._context.mutate(lambda operation: m.RestoreAccount(operation, user, terms, key), m.Done)
+
+    async def restore_provider(self, saved: m.Registration) -> None:
+        """For `dfs mirror restore`: bring a provider of single sign-on back, without asking its issuer."""
+        await self._context.mutate(lambda operation: m.SetProvider(operation, saved, False), m.Done)
 
     async def move(
         self, mirror: m.Mirror, runner: int, step: m.MirrorStep, report: m.MirrorReport | None = None

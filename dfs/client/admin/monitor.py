@@ -37,6 +37,7 @@ from dfs.protocol.messages import (
     GetSpace,
     GetTrends,
     LineageReport,
+    ListUnprotected,
     Members,
     MetaMetrics,
     Metrics,
@@ -52,6 +53,7 @@ from dfs.protocol.messages import (
     SpaceSample,
     SpaceUse,
     Trends,
+    Unprotected,
     Usage,
 )
 from dfs.protocol.messages.metrics import UploadLoad
@@ -126,6 +128,7 @@ async def gather_facts(
         samples=trends.space if trends else (),
         hour=int(runtime.wall_time() // 3600),
         mirrors=look.mirrors or (),
+        unprotected=await optional(ListUnprotected(), Unprotected) if counts else None,
         notifies_nobody=targets is not None and all(each.target.name for each in targets.deliveries),
         replication=replication,
     )

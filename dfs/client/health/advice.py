@@ -510,7 +510,7 @@ def precautions(facts: Facts) -> list[Advice]:
             todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH))
         else:
             todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
-    elif len(layout.machines) == 1 and not facts.mirrors:
+    elif len(layout.machines) == 1 and facts.lacks_backup:
         reason = "All disks are in one machine, so fire or theft would take them all."
         todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH))
     if facts.notifies_nobody:

@@ -11,7 +11,7 @@ from attrs import frozen
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import joined
 from dfs.client.results import MirrorStatus
-from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse, TrashState
+from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse, TrashState, Unprotected
 from dfs.protocol.redundancy import Scheme
 
 STARTS = ("serve", "cluster")
@@ -170,6 +170,7 @@ class Health:
     :ivar healing: the pieces that are missing, and how fast they are made.
     :ivar backups: of the metadata, with the age of the newest.
     :ivar trash: whether it keeps deleted files for their time.
+    :ivar unprotected: the buckets that have no finished backup, among those that this user may list.
     """
 
     verdict: Verdict
@@ -191,6 +192,7 @@ class Health:
     mirrors: tuple[MirrorStatus, ...] = ()
     backups: Backups | None = None
     trash: TrashState | None = None
+    unprotected: Unprotected | None = None
 
     @property
     def is_read_only(self) -> bool:

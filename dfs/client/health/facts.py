@@ -43,8 +43,16 @@ class Facts:
     samples: tuple[m.SpaceSample, ...] = ()
     hour: int = 0
     mirrors: tuple[MirrorStatus, ...] = ()
+    unprotected: m.Unprotected | None = None
     notifies_nobody: bool = False
     replication: int | None = None
+
+    @property
+    def lacks_backup(self) -> bool:
+        """Whether some files have no finished backup.  Without files or an answer: whether no mirror has finished."""
+        if self.unprotected is not None and self.bytes:
+            return bool(self.unprotected.buckets)
+        return all(each.copied_up_to_ms is None for each in self.mirrors)
 
     @property
     def census(self) -> m.Census | None:

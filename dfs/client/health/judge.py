@@ -39,6 +39,7 @@ def judge(facts: Facts) -> Health:
         space=facts.space,
         trash=facts.trash,
         mirrors=facts.mirrors,
+        unprotected=facts.unprotected,
         backups=facts.backups,
     )
     return evolve(health, verdict=verdict(facts, health), advice=tuple(further_advice(facts, health)))

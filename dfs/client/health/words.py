@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+import shlex
 from collections.abc import Iterable, Sequence
 
 from dfs.protocol.messages.space import TrashCause, TrashState
@@ -32,6 +33,11 @@ def without_figures(message: str) -> str:
 
 def count(number: int, one: str, more: str = "") -> str:
     return f"{number:,} {one if number == 1 else more or one + 's'}"
+
+
+def shell_word(name: str) -> str:
+    """A name as it is typed in a command."""
+    return shlex.quote(name)
 
 
 def spelled(number: int, noun: str) -> str:

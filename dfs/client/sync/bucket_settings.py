@@ -13,7 +13,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 from attrs import evolve, frozen
 
@@ -21,8 +21,12 @@ from dfs.client import cors
 from dfs.client import s3_metadata as metadata
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadRequest
+from dfs.codec.fields import U64, AtMost
 from dfs.protocol import messages as m
+from dfs.protocol.messages.events import MAX_EVENT_RULES
+from dfs.protocol.messages.folders import MAX_RULES
 from dfs.protocol.messages.public import merged
+from dfs.protocol.redundancy import Policy
 from dfs.protocol.values import TAG, Properties
 
 Granted = tuple[m.Rule | m.Statement, ...]
@@ -41,25 +45,26 @@ CARRIED, NAMED, LEFT, ABSENT = Fate
 
 
 class CannotSet(BadRequest):
-    """This cluster could store the setting, but would not obey it."""
+    """This cluster could not obey the setting."""
 
 
 @frozen
 class Stored:
-    """All that a cluster stores as the settings of one top folder."""
+    """All that a cluster stores as the settings of one top folder.  A backup of all buckets holds its bytes."""
 
     settings: m.FolderSettings = m.FolderSettings()
-    quota: int | None = None
-    expiry: tuple[m.ExpiryRule, ...] = ()
-    notifications: tuple[m.EventRule, ...] = ()
+    quota: U64 | None = None
+    expiry: Annotated[tuple[m.ExpiryRule, ...], AtMost(MAX_RULES)] = ()
+    notifications: Annotated[tuple[m.EventRule, ...], AtMost(MAX_EVENT_RULES)] = ()
 
     @classmethod
     async def read(cls, client: BaseClient, folder: str) -> Stored:
         """Fetch them.  This needs only the rights to read and list."""
         settings = (await client.folders.info(folder)).settings
-        quotas = [each.quota async for each in client.folders.usage(folder) if each.folder == folder]
+        usage = await anext(client.folders.usage(folder), None)
+        quota = usage.quota if usage is not None and usage.folder == folder else None
         expiry = await client.folders.expiry(folder)
-        return cls(settings, next(iter(quotas), None), expiry, await client.notify.rules(folder))
+        return cls(settings, quota, expiry, await client.notify.rules(folder))
 
     @property
     def properties(self) -> Properties:
@@ -85,8 +90,10 @@ class BucketSetting:
     :ivar stored: the fields of Stored that hold it, as dotted paths.
     :ivar subresources: those by which S3 shows it.
     :ivar get: its value, or None if it is not set.
-    :ivar set: gives a top folder such a value.  A row that nothing carries has none.
-    :ivar mirror: in a mirror's state, and so in `dfs mirror restore` and `promote`.
+    :ivar set: gives a top folder such a value.  A row that dfs does not store has none.
+    :ivar mirror: in a mirror's state, and so in `dfs mirror restore` and `promote`.  A restore of all buckets brings
+        the same cluster back, so it carries every row.
+    :ivar is_set_last: such a restore sets it after the files, because it would act on them as they arrive.
     :ivar probe: for `dfs sync`, which carries no setting and names those that a bucket has.
     :ivar instead: what dfs has in place of a setting that an import only names.
     """
@@ -100,6 +107,7 @@ class BucketSetting:
     undo: Fate
     mirror: Fate
     imports: Fate
+    is_set_last: bool = False
     probe: Probe | None = None
     instead: str = ""
 
@@ -156,6 +164,13 @@ async def _set_encryption(client: BaseClient, folder: str, value: Mapping[str, s
     await _change_properties(client, folder, value)
 
 
+async def _set_redundancy(client: BaseClient, folder: str, value: Policy) -> None:
+    try:
+        await client.folders.set_redundancy(folder, value.scheme)
+    except BadRequest as error:
+        raise CannotSet(error.message, error.hint) from error
+
+
 WEBSITE_KEYS = (metadata.WEBSITE_INDEX, metadata.WEBSITE_ERROR)
 KEYS_WITH_A_ROW = (
     cors.KEY, metadata.DROPS_SLASHES, metadata.OWNERSHIP, metadata.DEFAULT_ENCRYPTION, metadata.LOCATION, *WEBSITE_KEYS,
@@ -182,7 +197,7 @@ VERSIONING = BucketSetting(
 LOCKING = BucketSetting(
     title="object lock", stored=("settings.locking",), subresources=("object-lock",),
     get=_locking,
-    set=_set_locking,
+    set=_set_locking, is_set_last=True,
     rename=CARRIED, undo=CARRIED, mirror=NAMED, imports=CARRIED,  # a restore may be a trial, and a lock is for good
     probe=Probe("get_object_lock_configuration"),
 )  # fmt: skip
@@ -198,6 +213,7 @@ POLICY = BucketSetting(
 ACL = BucketSetting(
     title="ACL", stored=("settings.public.acl",), subresources=("acl",),
     get=lambda stored: stored.settings.public.acl or None,
+    set=lambda client, folder, value: client.users.set_public_policy(folder, None, value or 0),
     rename=LEFT, undo=LEFT, mirror=NAMED, imports=NAMED,
     probe=Probe("get_bucket_acl", _has_grants), instead="`dfs public` and `dfs user` give rights",
 )  # fmt: skip
@@ -221,7 +237,7 @@ OWNERSHIP = BucketSetting(
 LIFECYCLE = BucketSetting(
     title="lifecycle rules", stored=("expiry",), subresources=("lifecycle",),
     get=lambda stored: stored.expiry or None,
-    set=lambda client, folder, value: client.folders.set_expiry(folder, value or ()),
+    set=lambda client, folder, value: client.folders.set_expiry(folder, value or ()), is_set_last=True,
     rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=CARRIED,
     probe=Probe("get_bucket_lifecycle_configuration", lambda answer: answer.get("Rules")),
 )  # fmt: skip
@@ -252,7 +268,7 @@ TAGS = BucketSetting(
 QUOTA = BucketSetting(
     title="quota", stored=("quota",),
     get=lambda stored: stored.quota,
-    set=lambda client, folder, value: client.folders.set_quota(folder, value),
+    set=lambda client, folder, value: client.folders.set_quota(folder, value), is_set_last=True,
     rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=CARRIED,
 )  # fmt: skip
 
@@ -267,7 +283,7 @@ ENCRYPTION = BucketSetting(
 NOTIFICATIONS = BucketSetting(
     title="notifications", stored=("notifications",), subresources=("notification",),
     get=lambda stored: stored.notifications or None,
-    set=lambda client, folder, value: client.notify.set_rules(folder, value or ()),
+    set=lambda client, folder, value: client.notify.set_rules(folder, value or ()), is_set_last=True,
     rename=LEFT, undo=LEFT, mirror=NAMED, imports=CARRIED,  # the receiver must not take a trial for the real bucket
     probe=Probe("get_bucket_notification_configuration"),
 )  # fmt: skip
@@ -324,7 +340,7 @@ WINDOW = BucketSetting(
 SCHEDULES = BucketSetting(
     title="snapshot schedules", stored=("settings.history.schedules",),
     get=lambda stored: stored.settings.history.schedules or None,
-    set=lambda client, folder, value: client.history.configure(folder, schedules=value),
+    set=lambda client, folder, value: client.history.configure(folder, schedules=value), is_set_last=True,
     rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=ABSENT,
 )  # fmt: skip
 
@@ -338,11 +354,19 @@ FEED = BucketSetting(
 REDUNDANCY = BucketSetting(
     title="redundancy", stored=("settings.policy",),
     get=lambda stored: stored.settings.policy,
+    set=_set_redundancy,
     rename=CARRIED, undo=CARRIED, mirror=NAMED, imports=ABSENT,  # it depends on the disks
+)  # fmt: skip
+
+EXEMPTION = BucketSetting(
+    title="exemption from backups", stored=("settings.is_exempt",),
+    get=lambda stored: stored.settings.is_exempt or None,
+    set=lambda client, folder, value: client.mirrors.exempt(folder, bool(value)),
+    rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=ABSENT,
 )  # fmt: skip
 
 SETTINGS = (
     VERSIONING, LOCKING, POLICY, ACL, BLOCK, OWNERSHIP, LIFECYCLE, CORS, SLASHES, TAGS, QUOTA, ENCRYPTION,
     NOTIFICATIONS, REPLICATION, WEBSITE, LOGGING, REQUESTER_PAYS, REGION, OTHER_PROPERTIES, WINDOW, SCHEDULES, FEED,
-    REDUNDANCY,
+    REDUNDANCY, EXEMPTION,
 )  # fmt: skip

@@ -22,16 +22,18 @@ from dfs.client.health.words import count
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.names import check_parallel
 from dfs.client.progress import Observer, Progress
-from dfs.client.results import CheckResult, ImportResult, Mismatch, RoundResult, SyncResult
+from dfs.client.results import CheckResult, ImportResult, Mismatch, RestoreResult, RoundResult, SyncResult
 from dfs.client.sync import sides
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
-from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
+from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
 from dfs.runtime.errors import CommandFailed, UsageError
 
@@ -187,7 +189,7 @@ async def run_mirror(
 ) -> RoundResult:  # fmt: skip
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
-        return await Runner(setup, MirrorOptions(name, target, **options)).run()
+        return await MirrorRunner(setup, MirrorOptions(name, target, **options)).run()
 
 
 async def check_mirror(
@@ -197,3 +199,13 @@ async def check_mirror(
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
         return await check(setup, name, target, repair)
+
+
+async def restore_mirror(
+    context: Context, copy: str, key: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder,
+    force: bool, at: str | None,
+) -> RestoreResult:  # fmt: skip
+    with _as_dfs_errors():
+        check_logins(copy, transfer, bool(login), True, "login")
+        setup = Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
+        return await restore_all(setup, copy, BackupKey.parse(key) if key else None, force, at)

@@ -91,6 +91,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST event-rule": settings.add_event_rule,
     "POST remove-event-rule": settings.remove_event_rule,
     "POST mirror": settings.add_mirror,
+    "POST exempt": settings.set_exempt,
     "POST remove-mirror": settings.remove_mirror,
     "POST confirm-deletes": settings.confirm_deletes,
     "GET public": settings.public,

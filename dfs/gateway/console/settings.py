@@ -30,7 +30,7 @@ from dfs.client.history import milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import EventRule, Right, Rule, Usage
+from dfs.protocol.messages import ALL_BUCKETS, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import ExpiryFilter, ExpiryRule, Locking, Schedule, top_folder
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
 from dfs.protocol.redundancy import (
@@ -160,7 +160,8 @@ async def overview(call: Call) -> Document:
         "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
         "expiry": expiry,
         "events": [_event_document(rule) for rule in await fs.notify.rules(folder)],
-        "mirrors": [asdict(each) for each in await fs.mirrors.list() if each.folder == folder],
+        "mirrors": [asdict(each) for each in await fs.mirrors.list() if each.folder in (folder, ALL_BUCKETS)],
+        "exempt": settings.is_exempt,
     }
 
 
@@ -305,6 +306,11 @@ async def add_mirror(call: Call) -> None:
     that copies.
     """
     await call.fs.mirrors.add(call.text("name").strip(), _bucket(call), user=call.text("user").strip())
+
+
+async def set_exempt(call: Call) -> None:
+    """Mark a bucket as needing no backup, as `dfs mirror exempt` does."""
+    await call.fs.mirrors.exempt(_bucket(call), argument(call.arguments, "on", bool))
 
 
 async def remove_mirror(call: Call) -> Document | None:

@@ -12,7 +12,7 @@ from dfs.metaserver.tables.records import FileRecord, FileState, Holder
 from dfs.protocol.errors import FileNotFound, HistoryGone
 from dfs.protocol.messages import Action, Facts, GetFile
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.mirrors import MAX_MIRRORS
+from dfs.protocol.messages.mirrors import MAX_MIRRORS, mirrored_prefix
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import (
     GET,
@@ -141,7 +141,9 @@ def _has_past(store: IKeyValueStore, principal: Principal, subject: Named) -> bo
     if principal.allows(HISTORY, subject):
         return True
     mirrors = (mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS))
-    return any(each.user == principal.name and name_of(subject).startswith(each.folder) for each in mirrors)
+    return any(
+        each.user == principal.name and name_of(subject).startswith(mirrored_prefix(each.folder)) for each in mirrors
+    )
 
 
 def _tagged(name: str, properties: Properties | None) -> Tagged:

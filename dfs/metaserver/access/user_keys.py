@@ -69,13 +69,13 @@ class UserKeys:
         number = int.from_bytes(entropy(8)) | FIRST_USER_KEY
         expires_ms = now_ms + lifetime_ms if lifetime_ms else settings.expires_ms
         info = KeyInfo(number, now_ms, expires_ms, chosen.access_key if chosen else "", settings.terms)
-        return self._seal(info, entropy(32), chosen.secret if chosen else b"")
+        return self.seal(info, entropy(32), chosen.secret if chosen else b"")
 
     def resealed(self, key: KeyRecord) -> KeyRecord:
         """The key sealed under the current cluster key.  The same object is returned if it already is."""
         if key.sealed_by >= self._ring.current:
             return key
-        return self._seal(key.info, self.unseal(key), self.unseal_chosen(key))
+        return self.seal(key.info, self.unseal(key), self.unseal_chosen(key))
 
     def unseal(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed, key.info.number, key.sealed_by)
@@ -83,7 +83,8 @@ class UserKeys:
     def unseal_chosen(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed_chosen, key.info.number, key.sealed_by, is_chosen=True).rstrip(b"\0")
 
-    def _seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:
+    def seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:
+        """The record of a key with these secrets."""
         present, padded = self._ring.current, chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
         sealed_chosen = self._xor(padded, info.number, present, is_chosen=True)
         return KeyRecord(info, present, self._xor(secret, info.number, present), sealed_chosen)

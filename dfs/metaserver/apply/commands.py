@@ -755,6 +755,17 @@ class AddKey:
 
 
 @frozen
+class RestoreAccount:
+    """The request, with its key sealed by the leader."""
+
+    operation: Operation
+    user: User
+    terms: UserTerms
+    key: KeyRecord | None
+    own_policy: NamedPolicy | None
+
+
+@frozen
 class SetProvider:
     """The provider gets the new ``key``, unless its present one has the number ``kept``."""
 

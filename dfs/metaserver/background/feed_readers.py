@@ -46,8 +46,9 @@ def _alarm(found: MirrorLag) -> str:
         refusal = waiting(name)
         return f"{refusal.message}; {refusal.hint}"
     if held := mirror.report.held_deletes:
+        what = "a bucket" if mirror.is_whole else "its folder"
         return (
-            f"the mirror {name} holds deletes back, because most of its folder is gone; bring the files back with "
+            f"the mirror {name} holds deletes back, because most of {what} is gone; bring the files back with "
             f"`dfs undo`, or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
         )
     if (found.lag_ms or 0) > mirror.alarm_ms:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.access.saved_users import UserSealer
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.mirrors import list_mirrors
+from dfs.metaserver.tables import schema, unprotected
+from dfs.metaserver.tables.accounts import Accounts
+from dfs.metaserver.tables.mirrors import list_buckets, list_mirrors, whole_mirror
+from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.protocol.rights.judge import Principal
@@ -22,19 +26,54 @@ class MirrorRequests:
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
+        self._sealer = UserSealer(services)
 
     async def mirrors(self, request: m.ListMirrors, user: Principal) -> m.MirrorList:
         time_ms = self._leading().now_ms()
         found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
-        return m.MirrorList(tuple(each for each in found if user.may(m.Right.LIST, each.mirror.folder)))
+        shown = (each for each in found if user.may(m.Right.LIST, m.mirrored_prefix(each.mirror.folder)))
+        return m.MirrorList(tuple(shown))
 
-    async def add(self, request: m.AddMirror) -> m.Mirror:
+    async def buckets(self, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
         self._leading()
+        return await self._database.read(list_buckets, request)
+
+    async def sealed_users(self, request: m.GetSealedUsers, user: Principal) -> m.SealedUsers:
+        self._leading()
+        whole, record = await self._database.read(whole_mirror, request.name)
+        _check_runner(whole, user)
+
+        def read(store: IKeyValueStore) -> tuple[Accounts, NotifyRecord]:
+            return self._services.machine.accounts, schema.NOTIFY_TARGETS.get(store) or NotifyRecord()
+
+        accounts, notify = await self._database.read(read)
+        return await self._sealer.piece(request, accounts, notify.targets, record.public_key)
+
+    async def unprotected(self, request: m.ListUnprotected, user: Principal) -> m.Unprotected:
+        """Other requests get their turn between two pages."""
+        self._leading()
+        found, start = await self._database.read(unprotected.page, user, "")
+        while start is not None and len(found) <= m.MAX_UNPROTECTED:
+            more, start = await self._database.read(unprotected.page, user, start)
+            found += more
+        return m.Unprotected(tuple(found[: m.MAX_UNPROTECTED]), len(found) > m.MAX_UNPROTECTED)
+
+    async def set_exempt(self, request: m.SetExempt) -> m.Done:
+        self._leading()
+        return await self._database.propose(request, m.Done)
+
+    async def add(self, request: m.AddMirror, user: Principal) -> m.Mirror:
+        leader = self._leading()
+        if request.public_key:
+            if user.name == m.GUEST.name:  # in an open cluster, a guest must not choose who can read the secrets
+                raise PermissionDenied("a mirror of all buckets saves keys, so it needs a login", "run `dfs login`")
+            await leader.run("usage")  # the mirror finds the buckets by their usage
         if (name := request.user) and name != m.ADMIN.name:
             accounts = await self._database.read(lambda _: self._services.machine.accounts)
             if name not in accounts.by_name:
                 raise FileNotFound(f"there is no user named {name!r}", hint="add one with `dfs user add`")
-            if not all(accounts.user(name).may(right, request.folder) for right in (m.Right.READ, m.Right.LIST)):
+            prefix = m.mirrored_prefix(request.folder)
+            if not all(accounts.user(name).may(right, prefix) for right in (m.Right.READ, m.Right.LIST)):
                 hint = "give both rights with `dfs user change`"
                 raise BadRequest(f"{name} may not read and list all of {request.folder!r}", hint)
         return await self._database.propose(request, m.Mirror)
@@ -44,9 +83,8 @@ class MirrorRequests:
 
     async def move(self, request: m.MoveMirror, user: Principal) -> m.Mirror:
         mirror = await self._database.read(schema.MIRRORS.get, request.name)
-        if mirror is not None and not user.admin and user.name != mirror.user:
-            who = f"{mirror.user} and admins" if mirror.user else "admins"
-            raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")
+        if mirror is not None:
+            _check_runner(mirror, user)
         leader = self._leading()
         if request.step in (m.MirrorStep.BEGIN, m.MirrorStep.RENEW) and leader.is_forked:
             message = f"the mirror {request.name} waits, because the cluster's history has forked"
@@ -64,3 +102,9 @@ class MirrorRequests:
         mirror = await self._database.propose(request, m.Mirror)
         leader.wake("history")  # a snapshot may have ended
         return mirror
+
+
+def _check_runner(mirror: m.Mirror, user: Principal) -> None:
+    if not user.admin and user.name != mirror.user:
+        who = f"{mirror.user} and admins" if mirror.user else "admins"
+        raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")

@@ -28,7 +28,7 @@ from dfs.protocol.messages.permits import POLICY_PAGE
 from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
 from dfs.protocol.rights.judge import Principal
 from dfs.protocol.rights.statements import check_limits
-from dfs.protocol.security.logins import access_key_id, check_chosen, signing_key
+from dfs.protocol.security.logins import FIRST_USER_KEY, access_key_id, check_chosen, signing_key
 
 SIGNING_DAYS = range(-7, 2)
 """From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
@@ -106,6 +106,22 @@ class UserRequests:
         command = commands.filled(commands.AddKey, request, key=key, own_policy=settings.own_policy)
         key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))
+
+    async def restore_account(self, request: m.RestoreAccount) -> m.Done:
+        """A key keeps its number and its secrets, so applications go on with it."""
+        self._leading()
+        command = commands.RestoreAccount(request.operation, request.user, request.terms, None, None)
+        if (saved := request.key) is not None:
+            owner = (await self._accounts()).by_key.get(saved.info.number)
+            if saved.info.number < FIRST_USER_KEY or (owner is not None and owner[0].name != request.user.name):
+                raise BadRequest(f"the key {access_key_id(saved.info.number)} belongs to another user")
+            if saved.info.access_key:
+                check_chosen(m.ChosenKey(saved.info.access_key, saved.chosen_secret))
+            if saved.own_policy is not None:
+                check_limits(saved.own_policy.statements)
+            key = self._keys.seal(saved.info, saved.secret, saved.chosen_secret)
+            command = evolve(command, key=key, own_policy=saved.own_policy)
+        return await self._database.propose(command, m.Done)
 
     def _with_statements(self, settings: m.KeySettings, former: m.KeyInfo | None) -> m.KeySettings:
         """A client of 0.4.0 sends a key's policy back without its statements when it changes anything else."""

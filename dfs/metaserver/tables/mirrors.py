@@ -2,10 +2,28 @@
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import clock, queries, schema
-from dfs.metaserver.tables.records import FolderRecord
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorLag
+from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.records import NEVER, FolderRecord, WholeRecord
+from dfs.protocol import messages as m
+from dfs.protocol.errors import FileNotFound
+from dfs.protocol.messages.mirrors import (
+    ALL_BUCKETS,
+    MAX_MIRROR_BUCKETS,
+    MAX_MIRROR_TEXT,
+    MAX_MIRRORS,
+    RESTORED,
+    Mirror,
+    MirrorLag,
+)
+
+MAX_SUMMED = 200
+"""Buckets of a whole mirror from which its lag and its report are made, and that one confirmation covers."""
+
+MAX_NAMED = 3
 
 
 def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[MirrorLag]:
@@ -22,7 +40,8 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
         stamp, at_ms = change
         return max(0, wall_ms - at_ms, clock.age_ms(stamp, max(time_ms, head.time_ms)))
 
-    return [MirrorLag(mirror, lag_ms(mirror)) for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
+    mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
+    return [MirrorLag(_summed(store, each) if each.is_whole else each, lag_ms(each)) for each in mirrors]
 
 
 def _oldest_change(store: IKeyValueStore, mirror: Mirror) -> tuple[int, int] | None:
@@ -34,5 +53,75 @@ def _oldest_change(store: IKeyValueStore, mirror: Mirror) -> tuple[int, int] | N
     feed_from = (schema.FOLDERS.get(store, folder) or FolderRecord()).feed_from
     if mirror.doubted == RESTORED or not mirror.position or mirror.position < feed_from:
         return mirror.position or mirror.added, mirror.position_ms
+    if mirror.is_whole:
+        work = [each for _, each in schema.MIRROR_WORK.page(store, MAX_SUMMED, mirror.name, "")]
+        return min(((each.stamp, each.wall_ms) for each in work if each.stamp), default=None)
     rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, mirror.position + 1))
     return (rows[0][1].stamp, rows[0][1].wall_ms) if rows else None
+
+
+# ---- whole mirrors
+
+
+def bucket_title(folder: str) -> str:
+    return quoted(folder) if folder else "the files outside buckets"
+
+
+def _summed(store: IKeyValueStore, whole: Mirror) -> Mirror:
+    """A whole mirror whose report includes those of its buckets."""
+    troubled = [folder for folder, _ in schema.MIRROR_TROUBLES.page(store, MAX_SUMMED, whole.name, "")]
+    reports = {folder: _bucket(store, whole, folder).report for folder in troubled}
+
+    problems = [f"{bucket_title(folder)}: {each.problem}" for folder, each in reports.items() if each.problem]
+    problems = [whole.report.problem, *problems[:1]]
+    if holding := [bucket_title(folder) for folder, each in reports.items() if each.held_deletes]:
+        others = f" and {len(holding) - MAX_NAMED} more" if len(holding) > MAX_NAMED else ""
+        problems.append(f"the deletes are in {', '.join(holding[:MAX_NAMED])}{others}")
+
+    report = evolve(
+        whole.report,
+        problem="; ".join(filter(None, problems)).encode()[:MAX_MIRROR_TEXT].decode(errors="ignore"),
+        refused=min(sum(each.refused for each in reports.values()), NEVER),
+        held_deletes=min(sum(each.held_deletes for each in reports.values()), NEVER),
+    )
+    return evolve(whole, report=report)
+
+
+def is_current(bucket: Mirror | None, whole: Mirror) -> bool:
+    """Whether a bucket's record counts.  Those from before the whole mirror began anew do not."""
+    return bucket is not None and bucket.added >= whole.added
+
+
+def _bucket(store: IKeyValueStore, whole: Mirror, folder: str) -> Mirror:
+    bucket = schema.MIRROR_BUCKETS.get(store, whole.name, folder)
+    if bucket is None or not is_current(bucket, whole):
+        return Mirror(whole.name, folder, whole.user, whole.alarm_ms, 0)
+    return evolve(bucket, confirmed=NEVER) if whole.confirmed == NEVER else bucket
+
+
+def whole_mirror(store: IKeyValueStore, name: str) -> tuple[Mirror, WholeRecord]:
+    """Both records of a whole mirror.  Raises FileNotFound."""
+    whole = schema.MIRRORS.get(store, name)
+    record = schema.WHOLE_MIRRORS.get(store, name)
+    if whole is None or record is None:
+        raise FileNotFound(f"there is no mirror of all buckets named {quoted(name)}", "`dfs mirror list` shows them")
+    return whole, record
+
+
+def list_buckets(store: IKeyValueStore, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
+    """See ListMirrorBuckets.  Raises FileNotFound."""
+    name = request.name
+    whole, record = whole_mirror(store, name)
+    if request.only:
+        rows = [(request.start, schema.MIRROR_WORK.get(store, name, request.start))]
+    else:
+        rows = [*schema.MIRROR_WORK.page(store, MAX_MIRROR_BUCKETS + 1, name, "", start=(name, request.start))]
+
+    buckets = [
+        m.MirrorBucket(_bucket(store, whole, folder), work is not None and work.has_changed)
+        for folder, work in rows[:MAX_MIRROR_BUCKETS]
+        if folder != ALL_BUCKETS
+    ]
+    following = rows[-1][0] if len(rows) > MAX_MIRROR_BUCKETS else None
+    users_changed = schema.MIRROR_WORK.get(store, name, ALL_BUCKETS) is not None
+    return m.MirrorBucketPage(tuple(buckets), following, record.is_listed, users_changed, record.saved)

@@ -20,6 +20,7 @@ from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBack
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
+from dfs.protocol.messages.mirrors import MAX_WHOLE_MIRRORS, MirrorName
 from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.sign_on import Provider
@@ -173,6 +174,7 @@ class FolderRecord:
     :ivar schedule_ms: the cluster time at which a schedule is due next.
     :ivar feed_from: the feed has all changes after this stamp, in ``feed_rows`` rows.
     :ivar listened_ms: the cluster time until which the feed is on for listeners, whatever the settings say.
+    :ivar mirrored: how many whole mirrors read the feed, whatever the settings say.
     """
 
     settings: FolderSettings = FolderSettings()
@@ -185,10 +187,45 @@ class FolderRecord:
     feed_rows: U64 = 0
     is_removed: Annotated[bool, Since(6)] = False
     listened_ms: Annotated[U64, Since(7)] = 0
+    mirrored: Annotated[U8, Since(8)] = 0
 
     def has_feed(self, time_ms: int) -> bool:
         """Whether changes are recorded at this cluster time."""
-        return self.settings.history.feed or time_ms < self.listened_ms
+        return self.settings.history.feed or self.mirrored > 0 or time_ms < self.listened_ms
+
+
+@record
+class WholeRecord:
+    """What a whole mirror has besides its Mirror.
+
+    :ivar listed_to: the last bucket that its search for buckets has passed, or None.  ``is_listed`` once that is over.
+    :ivar saved: its round at the last FINISH.
+    """
+
+    public_key: Bytes32
+    listed_to: Name | None = None
+    is_listed: bool = False
+    saved: U64 = 0
+
+
+@record
+class MirrorWork:
+    """A whole mirror has work in a bucket, or with the folder ALL_BUCKETS must save the users.
+
+    :ivar stamp: of the oldest change that is not copied, at ``wall_ms``.  0 if only refused names are left.
+    :ivar is_covered: the round under way includes that change.  ``next_stamp`` is then the first later one, or 0.
+    """
+
+    stamp: U64
+    wall_ms: U64
+    is_covered: bool = False
+    next_stamp: U64 = 0
+    next_ms: U64 = 0
+
+    @property
+    def has_changed(self) -> bool:
+        """Whether a change came after the last snapshot."""
+        return bool(self.next_stamp if self.is_covered else self.stamp)
 
 
 @frozen
@@ -801,6 +838,7 @@ class Head:
     marked_bytes: Annotated[U64, Since(6)] = 0  # of the files that may wait for their conversion
     changes: Annotated[U64, Since(7)] = 0  # see Lineage; 0 until the first run
     changed_ms: Annotated[U64, Since(7)] = 0
+    whole_mirrors: Annotated[tuple[MirrorName, ...], AtMost(MAX_WHOLE_MIRRORS), Since(8)] = ()  # each change asks
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

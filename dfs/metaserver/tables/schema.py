@@ -61,6 +61,10 @@ IN_SNAPSHOT = Table(b"j", "nQQ", bytes)  # top folder, stamp of the snapshot, fi
 FEED = Table(b"f", "nQn", Change)  # top folder, stamp, name
 SUBSCRIPTIONS = Table(b"e", "n", Subscriptions)  # top folder
 MIRRORS = Table(b"r", "n", Mirror)  # its name
+WHOLE_MIRRORS = Table(b"(", "n", r.WholeRecord)  # its name
+MIRROR_BUCKETS = Table(b")", "nn", Mirror)  # name of a whole mirror, top folder
+MIRROR_WORK = Table(b"[", "nn", r.MirrorWork)  # the same
+MIRROR_TROUBLES = Table(b"]", "nn", bytes)  # the same: its report has a problem, refused names or held deletes
 CLOCKS = Table(b"t", "Q", r.NumberRecord)  # stamp: wall time minus cluster time from then on, in ms
 
 # ---- chunks

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from attrs import evolve
 from construct import ConstructError
 from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
@@ -17,7 +18,7 @@ from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
 from dfs.metaserver.tables import raft_snapshot, schema
-from dfs.metaserver.tables.records import AccountRecord, KeyRecord, NotifyRecord
+from dfs.metaserver.tables.records import AccountRecord, FolderRecord, Head, KeyRecord, NotifyRecord
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
@@ -79,6 +80,29 @@ class StoredBytesTests(SynchronousTestCase):
              "010001000175000000017400016b"),
         ):  # fmt: skip
             self.assertEqual(table_.codec.decode(bytes.fromhex(golden)), value)
+
+    def test_whole_mirrors(self) -> None:
+        """Their fields follow the bytes of earlier releases."""
+        adding, confirming = table.CODECS[145], table.CODECS[147]
+        for codec, value, golden in (
+            (schema.FOLDERS.codec, FolderRecord(m.FolderSettings(is_exempt=True), mirrored=2),
+             "0100000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "00000000000000000000000000000000000000000102"),
+            (schema.HEAD.codec, Head(bytes(16), whole_mirrors=("m",)),
+             "0100000000000000000000000000000000000000000000000000000000000000000000000000000000000100000000000000"
+             "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "000000000000000000000000000000000000000000000100016d"),
+            (adding, evolve(sample(adding.layout, False, itertools.count(1)), public_key=b"k"),
+             "0100000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "000000000000016b"),
+            (confirming, evolve(sample(confirming.layout, False, itertools.count(1)), bucket="b/"),
+             "0100000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
+             "0000010002622f"),
+        ):  # fmt: skip
+            self.assertEqual(codec.decode(bytes.fromhex(golden)), value)
 
     def test_statements(self) -> None:
         """Those of a policy follow the bytes of earlier releases."""

@@ -85,7 +85,8 @@ class PastUsage:
 class FolderSettings:
     """What is set for a top folder, besides its quota and its rules of expiry.
 
-    ``properties`` hold the CORS rules, tags and region of a bucket.  ``policy`` is its redundancy."""
+    ``properties`` hold the CORS rules, tags and region of a bucket.  ``policy`` is its redundancy.  One that
+    ``is_exempt`` needs no backup."""
 
     properties: Properties | None = None
     public: Public = Public()
@@ -93,6 +94,7 @@ class FolderSettings:
     versioning: Versioning = Versioning.OFF
     locking: Locking | None = None
     policy: Policy | None = None
+    is_exempt: Annotated[bool, Since(8)] = False
 
 
 @record

@@ -2,6 +2,9 @@
 
 The cluster keeps a mirror's position and the snapshots that it reads.  It never talks to the target: a client does,
 round by round.  Stamps are those of dfs.protocol.messages.history.
+
+A *whole* mirror has the folder ALL_BUCKETS.  It keeps one further Mirror for each bucket, under the same name, and a
+MoveMirror chooses among them by its folder.  The folder "" stands for the files outside buckets.
 """
 
 from __future__ import annotations
@@ -9,16 +12,22 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Since, Text
+from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import PreconditionFailed
 from dfs.protocol.messages.files import Operation
-from dfs.protocol.messages.users import UserName
+from dfs.protocol.messages.folders import Usage
+from dfs.protocol.messages.users import PIECE_LENGTH, UserName
 from dfs.protocol.values import Name
 
 MAX_MIRRORS = 100
 MAX_MIRROR_TEXT = 1024
 RESTORED = (1 << 64) - 1
+ALL_BUCKETS = "*"
+MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
+MAX_WHOLE_MIRRORS = 8
+MAX_MIRROR_BUCKETS = 100  # on one page
+MAX_UNPROTECTED = 200  # buckets that one answer names
 
 MirrorName = Annotated[str, Text(64)]
 
@@ -68,9 +77,19 @@ class Mirror:
     held_at: Annotated[U64, Since(6)] = 0
 
     @property
+    def is_whole(self) -> bool:
+        """Whether it covers all buckets and the users."""
+        return self.folder == ALL_BUCKETS
+
+    @property
     def is_confirmed_anew(self) -> bool:
         """Whether an admin has ended its waiting, and no round has finished since."""
         return self.doubted == self.added and not self.position
+
+
+def mirrored_prefix(folder: str) -> str:
+    """The prefix of all names that a mirror of this folder reads."""
+    return "" if folder == ALL_BUCKETS else folder
 
 
 def waiting(name: str) -> PreconditionFailed:
@@ -83,18 +102,20 @@ def waiting(name: str) -> PreconditionFailed:
 
 @record
 class AddMirror:
-    """Add a mirror of a top folder, and turn the folder's feed on."""
+    """Add a mirror of a top folder, and turn the folder's feed on.  A whole mirror needs the ``public_key`` with which
+    the users are sealed for its target."""
 
     operation: Operation
     name: MirrorName
     folder: Name
     user: UserName
     alarm_ms: U64
+    public_key: Annotated[bytes, Blob(32), Since(8)] = b""
 
 
 @record
 class RemoveMirror:
-    """Remove a mirror and its snapshots."""
+    """Remove a mirror and its snapshots.  A whole mirror goes in steps, so this is repeated while it is listed."""
 
     operation: Operation
     name: MirrorName
@@ -105,12 +126,13 @@ class ConfirmDeletes:
     """The deletes that a mirror holds back are meant.  With ``always`` it never holds any back again.
 
     A mirror that waits after a restore begins anew instead.  Refused if ``count`` is neither 0 nor the number that is
-    held."""
+    held.  Of a whole mirror, only the deletes in ``bucket`` are confirmed, if that is given."""
 
     operation: Operation
     name: MirrorName
     always: bool
     count: Annotated[U64, Since(6)] = 0
+    bucket: Annotated[Name | None, Since(8)] = None
 
 
 class MirrorStep(enum.IntEnum):
@@ -163,3 +185,93 @@ class MirrorLag:
 @record
 class MirrorList:
     mirrors: Annotated[tuple[MirrorLag, ...], AtMost(MAX_MIRRORS)]
+
+
+# ---- whole mirrors
+
+
+@record
+class ListMirrorBuckets:
+    """List the buckets for which a whole mirror has work, from ``start`` on.  With ``only``, show just that bucket,
+    whether or not there is work."""
+
+    name: MirrorName
+    start: Name
+    only: bool
+
+
+@record
+class MirrorBucket:
+    """A bucket's record, whose ``added`` is 0 before its first step.  ``has_changed``: since its last snapshot."""
+
+    mirror: Mirror
+    has_changed: bool
+
+
+@record
+class MirrorBucketPage:
+    """:ivar next: the start of the next page, or None.
+    :ivar is_listed: the mirror has found all buckets that were there when it began.  Each BEGIN finds some more.
+    :ivar users_changed: since the last FINISH.
+    :ivar saved: the round of that FINISH, which the target has recorded too.
+    """
+
+    buckets: Annotated[tuple[MirrorBucket, ...], AtMost(MAX_MIRROR_BUCKETS)]
+    next: Name | None
+    is_listed: bool
+    users_changed: bool
+    saved: U64
+
+
+@record
+class GetSealedUsers:
+    """Fetch a piece of the users, sealed for a whole mirror.  The piece is empty if their digest is ``known``."""
+
+    name: MirrorName
+    known: Bytes32
+    offset: U64
+
+
+@record
+class SealedUsers:
+    """See dfs.protocol.security.backup_keys.
+
+    :ivar digest: changes with the users, and with the key.
+    :ivar edition: pieces fit together only if they have the same one.
+    :ivar has_users: there is a user besides admin, or a group, a policy or a provider.
+    :ivar has_keys: admin has keys besides the one that follows from the cluster's.
+    """
+
+    digest: Bytes32
+    edition: Bytes32
+    has_users: bool
+    has_keys: bool
+    length: U64
+    piece: Annotated[bytes, Blob(PIECE_LENGTH)]
+
+
+# ---- buckets without a backup
+
+
+@record
+class SetExempt:
+    """Mark a top folder as needing no backup, or take that mark away.  Whole mirrors still copy it, unless it is
+    itself the target of a mirror."""
+
+    operation: Operation
+    folder: Name
+    on: bool
+
+
+@record
+class ListUnprotected:
+    """List the buckets that hold data, are not exempt, and have no finished round of a mirror.  The user sees only
+    those that it may list."""
+
+
+@record
+class Unprotected:
+    """The first of them by name.  With ``is_cut`` there may be more."""
+
+    buckets: Annotated[tuple[Usage, ...], AtMost(MAX_UNPROTECTED)]
+    is_cut: bool

@@ -9,5 +9,6 @@
     folder     the mirrored folder: its changes, and every state that it had
     events     what the folder's users do, and what the guard must hold back
     backup     destroys the source or puts it back, and checks what the target gives back
+    buckets    a mirror of all buckets, which come and go, and its restore
     hunt       draws the events of a seed
 """

@@ -18,6 +18,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.mirror.ages import Ages
 from dfs.simulation.mirror.backup import Backup
+from dfs.simulation.mirror.buckets import BucketHunt
 from dfs.simulation.mirror.clocks import WrongClocks
 from dfs.simulation.mirror.events import EVENTS, Event, Owner
 from dfs.simulation.mirror.moments import Moments
@@ -62,12 +63,6 @@ class Hunt:
         await backup.check_snapshots()
         await backup.check_promotion()
 
-    async def watch(self) -> None:
-        """Raises AssertionError after an hour, not counting blackouts.  The clients would wait for ever."""
-        for _ in range(60):
-            await self.sites.sleep(60.0)
-        raise AssertionError("the run does not end")
-
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
         while not self._is_calm:
             await step()
@@ -93,14 +88,21 @@ class Hunt:
         await self.sites.sleep(dice.pick(PAUSES))
 
 
+async def _watch(sites: Sites) -> None:
+    """Raises AssertionError after an hour, not counting blackouts.  The clients would wait for ever."""
+    for _ in range(60):
+        await sites.sleep(60.0)
+    raise AssertionError("the run does not end")
+
+
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """See World for ``write_trace``."""
+    """One seed in four has a mirror of all buckets.  See World for ``write_trace``."""
     began, world = time.perf_counter(), World(seed, write_trace)
     with LogCheck(world) as logs:
-        hunt = Hunt(world, keep)
+        hunt = BucketHunt(world, keep) if seed % 4 == 1 else Hunt(world, keep)
         sites = hunt.sites
         ended: Deferred[None] = Deferred()
-        for part in hunt.run(), hunt.watch():
+        for part in hunt.run(), _watch(sites):
             Deferred.fromCoroutine(part).chainDeferred(ended)  # type: ignore[unused-awaitable]
         try:
             world.run_until(ended, inf)

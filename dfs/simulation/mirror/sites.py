@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.concurrency import pause
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
-from dfs.client.sync.mirror.run import Runner
+from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.security.logins import Login
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -93,7 +93,7 @@ class MirrorProcess:
         if not self.host.up:
             clients = partial(self._client, self._source, self.login), partial(self._client, self._target, None)
             setup = Setup(self.host.restart(), *clients, transfer=TRANSFER)
-            run = Deferred.fromCoroutine(Runner(setup, MirrorOptions(NAME, SCHEME + COPY)).run())
+            run = Deferred.fromCoroutine(MirrorRunner(setup, MirrorOptions(NAME, SCHEME + COPY)).run())
             self._runs.append(run.addErrback(lambda failure: self.ends.append(f"the mirror ended: {failure}")))
 
     def after_requests(self, count: int, delay: float, act: Callable[[], object]) -> None:

@@ -12,6 +12,16 @@ check     compares the folder and its copy, and repairs the copy
 recover   promote and restore
 settings  a folder's settings, as the state keeps them
 
+A *whole* mirror covers all buckets, and the users:
+
+whole           its rounds; the runner that callers use for any mirror
+bucket_run      the rounds of one of its buckets
+catalog         where the buckets lie in the target, and what the state at its top holds
+views           the clients through which the files outside buckets, and locks, are read
+exact_settings  all settings of a bucket, and how they are set again
+restore_all     the restore of everything
+restore_users   that of the users, groups, policies and keys
+
 Between two clusters it uses only the runtime and the clients that it is given, so the simulator can run it.
 doc/adr/mirror.md has the design.
 """

@@ -9,14 +9,17 @@ from functools import partial
 from attrs import fields
 
 from dfs.client.base import BaseClient
-from dfs.client.errors import FileNotFound, HistoryGone
+from dfs.client.errors import DFSError, FileNotFound, HistoryGone
 from dfs.client.many import Ended
 from dfs.client.results import CheckResult, Mismatch
 from dfs.client.sync.compare import BATCH, Change, Step, stored_listing
+from dfs.client.sync.mirror.catalog import path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.places import comparison, open_place
+from dfs.client.sync.mirror.places import Place, comparison, open_place
 from dfs.client.sync.mirror.run import check_apart, check_owner
+from dfs.client.sync.mirror.state import State
+from dfs.client.sync.mirror.views import SourceView
 from dfs.client.sync.observer import SyncObserver
 from dfs.protocol.messages import Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import RESTORED, waiting
@@ -85,7 +88,7 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
     """
     async with setup.folder_cluster() as client:
         mirror = (await client.mirrors.find(name)).mirror
-        if not mirror.position:
+        if not mirror.position and not mirror.is_whole:
             raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
@@ -96,17 +99,53 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             check_owner(state, cluster, mirror, place)
             if repair:
                 await check_descent(client, name, state)
-            route = (await place.fenced(state) if repair else place).route_from(client, mirror.folder, repair)
-            found = Check(client, mirror, setup.observer)
-            source = partial(stored_listing, client, mirror.folder)
-            wrong = found.wrong(comparison(route, source, place.listing, True).changes())
-            if not repair:
-                async for _ in wrong:
-                    pass
+            if mirror.is_whole:
+                counts = await _check_buckets(setup, client, cluster, name, place, repair)
             else:
-                try:
-                    await route.transfer(wrong, found.repaired, lambda _: None)
-                finally:
-                    if found.counts["repaired"]:  # a round may have written a newer file just before
-                        await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
-    return CheckResult(**{each.name: found.counts[each.name] for each in fields(CheckResult)})
+                counts = await _check_folder(setup, client, mirror, place, state, repair)
+    return CheckResult(**{each.name: counts[each.name] for each in fields(CheckResult)})
+
+
+async def _check_folder(
+    setup: Setup, client: BaseClient, mirror: Mirror, place: Place, state: State, repair: bool
+) -> Counter[str]:
+    route = (await place.fenced(state) if repair else place).route_from(client, mirror.folder, repair)
+    found = Check(client, mirror, setup.observer)
+    source = partial(stored_listing, client, mirror.folder)
+    wrong = found.wrong(comparison(route, source, place.listing, True).changes())
+    if not repair:
+        async for _ in wrong:
+            pass
+    else:
+        try:
+            await route.transfer(wrong, found.repaired, lambda _: None)
+        finally:
+            if found.counts["repaired"]:  # a round may have written a newer file just before
+                await client.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+    return found.counts
+
+
+async def _check_buckets(
+    setup: Setup, client: BaseClient, cluster: str, name: str, top: Place, repair: bool
+) -> Counter[str]:
+    """Check each bucket of a whole mirror.  One that cannot be checked counts as missing, and the others go on."""
+    counts: Counter[str] = Counter()
+    async for usage in client.folders.usage():
+        source, place = SourceView.of_bucket(client, usage.folder), top.below(path_of(usage.folder))
+        mirror = (await source.mirrors.find(name)).mirror
+        if not mirror.position:
+            counts["pending"] += usage.files
+            continue
+        try:
+            if (state := await place.load()) is None:
+                if repair:
+                    await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+                raise CommandFailed(f"{place.title} has no copy", "after --repair, the next round makes it again")
+            check_owner(state, cluster, mirror, place)
+            if repair:
+                await check_descent(source, name, state)
+            counts += await _check_folder(setup, source, mirror, place, state, repair)
+        except CommandFailed as error:
+            setup.observer.failed(title_of(usage.folder), DFSError(error.message, error.hint))
+            counts["missing"] += max(1, usage.files)
+    return counts

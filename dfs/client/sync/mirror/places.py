@@ -68,6 +68,10 @@ class FolderPlace:
     prefix: str
     title: str
 
+    def below(self, path: str) -> FolderPlace:
+        """The place of a folder within this one."""
+        return evolve(self, prefix=self.prefix + path, title=self.title + path)
+
     def listing(self) -> Listing:
         return stored_listing(self.client, self.prefix)
 
@@ -134,6 +138,9 @@ class BucketPlace:
     setup: Setup
     bucket: Bucket
     title: str
+
+    def below(self, path: str) -> BucketPlace:
+        return evolve(self, bucket=evolve(self.bucket, prefix=self.bucket.prefix + path), title=self.title + path)
 
     def listing(self) -> Listing:
         return self.bucket.entries()

@@ -14,6 +14,7 @@ from dfs.client.errors import FileExists, FileNotFound, HistoryGone, Preconditio
 from dfs.client.health.words import count
 from dfs.client.history import Difference
 from dfs.client.many import Ended
+from dfs.client.progress import Observer
 from dfs.client.sync.compare import Change, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census, past
 from dfs.client.sync.mirror.options import Setup, prefix_of
@@ -22,7 +23,7 @@ from dfs.client.sync.mirror.run import WATCH_EVERY
 from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
-from dfs.protocol.messages import Moment
+from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.errors import CommandFailed, UsageError
 
@@ -86,6 +87,9 @@ async def _state_of(place: Place, state: State | None = None) -> State:
     warn = place.setup.observer.warn
     if (state := state or await place.load()) is None:
         raise FileNotFound(f"no mirror has written to {place.title}", "check the name; `dfs sync` copies any folder")
+    if state.folder == ALL_BUCKETS:
+        hint = "restore it with `dfs mirror restore --all`, or add the name of one bucket to the address"
+        raise UsageError(f"{place.title} is a copy of all buckets", hint)
     if not state.position:
         warn("the mirror never finished its first round, so files are missing")
     for path in (path for path, size in state.owed.items() if size >= 0):
@@ -207,7 +211,30 @@ async def restore(
     :param at: take the copy as it was at this time, or in this snapshot.
     :param without_locks: go on although the mirrored folder had object lock, and this one does not lock new files.
     """
-    prefix, observer, failures = prefix_of(folder), setup.observer, 0
+    prefix, observer = prefix_of(folder), setup.observer
+    async with setup.folder_cluster() as client, open_place(setup, copy) as present:
+        place, then = (present, None) if at is None else await past.as_of(present, at)
+        state, site = await _state_of(place, then), await present.site()
+        if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
+            raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
+        await check_exposure(client, prefix, state.settings)
+        if had_locks(state.settings) and not without_locks:
+            await check_default_lock(client, prefix)
+            observer.warn(
+                f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
+            )
+
+        failures, missing = await fetch(client, place, prefix, state, force, observer.progress)
+        if not failures:  # a quota or a rule of expiry could hinder the next try
+            await _put_to_use(client, prefix, state, observer.warn)
+    return _recovered(place, state, missing)
+
+
+async def fetch(
+    client: BaseClient, place: Place, prefix: str, state: State, force: bool, progress: Observer
+) -> tuple[int, int]:
+    """Copy the files that the folder lacks.  Returns how many failed, and how many the copy lacks at least."""
+    observer, failures = place.setup.observer, 0
 
     def ended(end: Ended) -> None:
         nonlocal failures
@@ -225,22 +252,8 @@ async def restore(
             else:
                 yield step
 
-    async with setup.folder_cluster() as client, open_place(setup, copy) as present:
-        place, then = (present, None) if at is None else await past.as_of(present, at)
-        state, site = await _state_of(place, then), await present.site()
-        if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
-            raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
-        await check_exposure(client, prefix, state.settings)
-        if had_locks(state.settings) and not without_locks:
-            await check_default_lock(client, prefix)
-            observer.warn(
-                f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
-            )
-
-        route, inventory = place.route_to(client, prefix), Inventory(state)
-        stored = partial(stored_listing, client, prefix)
-        steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()
-        await route.transfer(wanted(steps), ended, observer.progress)
-        if not failures:  # a quota or a rule of expiry could hinder the next try
-            await _put_to_use(client, prefix, state, observer.warn)
-    return _recovered(place, state, inventory.missing())
+    route, inventory = place.route_to(client, prefix), Inventory(state)
+    stored = partial(stored_listing, client, prefix)
+    steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()
+    await route.transfer(wanted(steps), ended, progress)
+    return failures, inventory.missing()

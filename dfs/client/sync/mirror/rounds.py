@@ -286,15 +286,18 @@ class Round:
         former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
         gone, after, had_any = vanished(), "", not self._mirror.position
         path, own = await anext(gone, None), [self._folder + name for name in OWN_FILES]
-        while files := (await former.folders.page(self._folder, delimiter="", after=after, limit=100)).files:
-            for name in (each.name for each in files if not is_marker(each) and each.name not in own):
+        delimiter = "" if self._folder else "/"  # the folder "" has only the files outside buckets
+        while True:
+            page = await former.folders.page(self._folder, delimiter=delimiter, after=after, limit=100)
+            if not page.files and not page.folders:
+                return had_any
+            for name in (each.name for each in page.files if not is_marker(each) and each.name not in own):
                 while path is not None and self._folder + path < name:
                     path = await anext(gone, None)
                 if path is None or self._folder + path != name or not self._mirror.position:
                     return False
                 had_any = True
-            after = files[-1].name
-        return had_any
+            after = max((*(each.name for each in page.files), *page.folders), key=str.encode)
 
 
 def _paths(changes: dict[str, ChangeKind], kind: ChangeKind) -> set[str]:

@@ -39,7 +39,7 @@ async def check_apart(client: BaseClient, mirror: Mirror, place: Place, observer
     """The id of the source cluster, and the words that name the target.  Raises UsageError if the sides overlap."""
     cluster, site = (await client.status()).cluster_id.hex(), await place.site()
     if site.cluster == cluster[:16]:
-        if site.top_folder == mirror.folder:
+        if mirror.is_whole or site.top_folder == mirror.folder:
             raise UsageError(f"{site.title} lies in the mirrored folder itself", "name the other cluster or service")
         observer.warn(f"{site.title} is in the same cluster as {mirror.folder}, so it is no backup")
     return cluster, site.title
@@ -55,7 +55,10 @@ def check_owner(state: State, cluster: str, mirror: Mirror, place: Place) -> Non
 
 
 class Runner:
-    """A DFSError is an outage, and is tried again.  A CommandFailed or UsageError ends the run."""
+    """Runs the mirror of one folder.  whole.py builds the mirror of all buckets on it.
+
+    A DFSError is an outage, and is tried again.  A CommandFailed or UsageError ends the run.
+    """
 
     def __init__(self, setup: Setup, options: MirrorOptions) -> None:
         self._options, self._observer, self._reactor = options, setup.observer, setup.runtime.reactor
@@ -93,7 +96,7 @@ class Runner:
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 if (mirror := (await self._find(client))[0]).runner == self._number or not self._options.once:
-                    await self._report(client, mirror, MirrorStep.REPORT, problem=_cut(error.message))
+                    await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
             raise
 
     async def _rounds(self, client: BaseClient, place: Place) -> RoundResult:
@@ -160,13 +163,13 @@ class Runner:
             keeps_past = mirror.report.keeps_past
             if work.obstacle is None:
                 version = latest.version if (latest := await self._load(mirror, place)) else ""
-                own_stamp = await place.own_stamp()
-                await place.save(evolve(work.next_state(), settings=settings, own_stamp=own_stamp, version=version))
+                ended = await self._ending_state(work, mirror, place, settings)
+                await place.save(evolve(ended, own_stamp=await place.own_stamp(), version=version))
                 keeps_past = await self._keep(work, place)
             renews, problem = not work.is_finished, work.obstacle.message if work.obstacle else ""
             await self._report(
                 client, mirror, MirrorStep.REPORT if renews else MirrorStep.FINISH,
-                problem=_cut(problem), refused=len(work.owed), held_deletes=work.held, keeps_past=keeps_past,
+                problem=cut_text(problem), refused=len(work.owed), held_deletes=work.held, keeps_past=keeps_past,
             )  # fmt: skip
         except (CommandFailed, DFSError) as error:
             with suppress(DFSError):
@@ -180,11 +183,18 @@ class Runner:
             self._retry_after = min(max(2 * self._retry_after, self._options.interval), LONGEST_REST) * bool(work.owed)
             self._retry_at = self._reactor.seconds() + self._retry_after
         if work.held:
-            held = DFSError(f"most of {mirror.folder} is gone, so the deletes are held back")
-            hint = f"if you mean them, run `dfs mirror confirm {mirror.name} --count {work.held}`"
+            held = DFSError(f"most of {mirror.folder or '/'} is gone, so the deletes are held back")
+            hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held}`"
             self._observer.problem(held, hint)
         self._observer.round_ended(result := work.result(self._reactor.seconds() - began))
         return work, result
+
+    def _confirmation(self, mirror: Mirror) -> str:
+        return f"dfs mirror confirm {mirror.name}"
+
+    async def _ending_state(self, work: Round, mirror: Mirror, place: Place, settings: dict[str, Any]) -> State:
+        """The state that a round saves when it has run to its end."""
+        return evolve(work.next_state(), settings=settings)
 
     async def _begin_at_target(
         self, client: BaseClient, mirror: Mirror, place: Place, state: State | None, settings: dict[str, Any]
@@ -211,8 +221,11 @@ class Runner:
         """Returns whether the target keeps a past.  A round may end just after a snapshot, so one more follows it."""
         found = await past.keep(place, work.is_finished)
         has_changed = work.counts["files"] or work.counts["deleted"]
+        return self._note_past(found, place, bool(has_changed), work.is_full)
+
+    def _note_past(self, found: past.Past, place: Place, has_changed: bool, is_full: bool) -> bool | None:
         self._unkept_at = self._reactor.seconds() + found.period if found.period and has_changed else inf
-        if found.is_kept is False and work.is_full:
+        if found.is_kept is False and is_full:
             schedule = "an admin there sets one with `dfs snapshot schedule --after-rounds`"
             hint = schedule if isinstance(place, FolderPlace) else "turn on the bucket's versioning"
             self._observer.warn(f"{place.title} keeps no past, so a file that is overwritten is lost there too", hint)
@@ -238,12 +251,13 @@ class Runner:
         await gather(self._reactor, (copy(), watch()))
 
     async def _report(self, client: BaseClient, mirror: Mirror, step: MirrorStep, **changes: Any) -> Mirror:
-        report: MirrorReport = evolve(mirror.report, target=_cut(self._target), **changes)
+        report: MirrorReport = evolve(mirror.report, target=cut_text(self._target), **changes)
         try:
             return await client.mirrors.move(mirror, self._number, step, report)
         except PreconditionFailed as error:
             raise CommandFailed(error.message, error.hint) from None
 
 
-def _cut(text: str) -> str:
+def cut_text(text: str) -> str:
+    """As much of the text as a report holds."""
     return text.encode(errors="replace")[:MAX_MIRROR_TEXT].decode(errors="ignore")

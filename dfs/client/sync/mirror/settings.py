@@ -41,8 +41,11 @@ def _named(stored: Stored) -> list[str]:
 
 
 async def settings_of(client: BaseClient, folder: str) -> dict[str, Any]:
+    return as_document(await Stored.read(client, folder), folder)
+
+
+def as_document(stored: Stored, folder: str) -> dict[str, Any]:
     """A folder's settings as a JSON document.  Older releases read it too, so no key may change its meaning."""
-    stored = await Stored.read(client, folder)
     found = stored.settings
     rules = [asdict(rule) for rule in stored.expiry]
     return {
@@ -57,6 +60,7 @@ async def settings_of(client: BaseClient, folder: str) -> dict[str, Any]:
         "properties": {each.key: each.value for each in stored.properties.own},
         "public_block": int(found.public.block),
         "exposure": asdict(Exposure.of(found.public, folder)),
+        "exempt": found.is_exempt,
         "others": _named(stored),
     }
 
@@ -75,6 +79,7 @@ def _carried(saved: dict[str, Any], folder: str) -> Stored:
         public=m.Public(block=saved.get("public_block", 0)),
         history=m.HistorySettings(saved.get("window_ms", 0), schedules, saved.get("feed", False)),
         versioning=versioning,
+        is_exempt=saved.get("exempt", False),
     )
     rules = (*saved.get("expiry", ()), *saved.get("filtered_expiry", ()))
     return Stored(settings, saved.get("quota"), tuple(_rule(each, folder) for each in rules))

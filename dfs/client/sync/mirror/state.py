@@ -8,9 +8,10 @@ from typing import Any
 from attrs import Factory, asdict, fields, frozen
 
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
+from dfs.protocol.messages.mirrors import MIRROR_STATE
 from dfs.runtime.errors import CommandFailed
 
-STATE = ".dfs-mirror.json"
+STATE = MIRROR_STATE
 """Its path in the target.  A file of this name in the source is never copied."""
 
 FENCE = ".dfs-mirror.fence"

@@ -40,6 +40,7 @@ SAMPLES = {
     table.WINDOW: 3_600_000,
     table.SCHEDULES: (m.Schedule(86_400_000, 3),),
     table.FEED: True,
+    table.EXEMPTION: True,
 }
 STORED = [row for row in SETTINGS if row.stored]
 
@@ -66,6 +67,7 @@ class TableTests(MirrorCase):
         self.assertEqual(imported, {row for row in SETTINGS if row.imports is Fate.CARRIED})
         for row in SETTINGS:
             self.assertEqual(row.imports is Fate.NAMED, bool(row.probe and row.instead), row.title)
+            self.assertEqual(row.set is None, not row.stored, row.title)
             self.assertEqual(row.mirror is Fate.ABSENT, not row.stored, row.title)
 
     def stored(self, folder):

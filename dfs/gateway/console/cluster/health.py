@@ -10,6 +10,7 @@ from typing import Any
 
 from attrs import asdict, evolve
 
+from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
@@ -25,7 +26,7 @@ from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable
-from dfs.protocol.messages import NodeChange, Overview, Right
+from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
 from dfs.protocol.rights.judge import Principal
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
@@ -89,6 +90,7 @@ class SafetyPage:
         await locked(self._lock, self._refresh)
         assert self._health is not None
         document = self._shown_to(signer.user, self._health)
+        document["no_backup"] = await self._unprotected(signer, self._health)
         if signer.user.admin and not self._is_stale:
             with suppress(Unavailable):  # the next look tells of it
                 document["events"] = await within(self._services, WAIT, self._events(signer, self._health))
@@ -99,8 +101,20 @@ class SafetyPage:
             "stale": self._is_stale,
             "verdict": verdict_document(health, user.admin),
             "picture": self._picture,
-            "mirrors": [mirror for mirror in self._mirrors if user.may(Right.LIST, mirror["folder"])],
+            "mirrors": [mirror for mirror in self._mirrors if user.may(Right.LIST, mirrored_prefix(mirror["folder"]))],
         }
+
+    async def _unprotected(self, signer: Signer, health: Health) -> Document | None:
+        """The gateway's own login has found them, so the buckets that this user may not list are removed here."""
+        if (found := health.unprotected) is None:
+            return None
+        if found.is_cut and not signer.user.admin:  # this user's buckets may lie behind the cut
+            fs = (await self._services.client()).acting_as(signer.access_key)
+            with suppress(Unavailable):
+                return unprotected_document(await within(self._services, WAIT, fs.mirrors.unprotected()))
+            return None
+        shown = tuple(each for each in found.buckets if signer.user.may(Right.LIST, each.folder))
+        return unprotected_document(Unprotected(shown, found.is_cut))
 
     async def _events(self, signer: Signer, health: Health) -> list[Document]:
         fs = (await self._services.client()).acting_as(signer.access_key)

@@ -4,7 +4,8 @@ import { session } from "./api.js";
 import { drawArcs, machines } from "./disks.js";
 import { followHealth, health } from "./health.js";
 import { lines } from "./lines.js";
-import { copyable, count, date, facts, h, named, prose, update } from "./ui.js";
+import { settingsLink } from "./links.js";
+import { copyable, count, date, facts, h, named, prose, size, update } from "./ui.js";
 import { WhatIf } from "./whatif.js";
 
 const DAY = 86400e3;
@@ -23,7 +24,7 @@ export function safetyPage(root, signal) {
   draw();
 }
 
-function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
+function page({ verdict, picture, mirrors, no_backup, events = [], stale }, whatIf) {
   return h(stale ? "div.safety.stale" : "div.safety", {},
     h("div.verdict", {},
       h("h1", {}, verdict.headline),
@@ -39,6 +40,7 @@ function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
       !stale && h("p.soft", {}, prose(picture.metadata)),
     ]),
     h("div.aside", {},
+      no_backup && section("No backup", no_backup.buckets, noBackup(no_backup)),
       section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map(mirror))),
       section("Lately", events, facts(events.map((event) => [clock(event.at), event.text])))));
 }
@@ -59,6 +61,21 @@ function advice({ text, reason, command, link }) {
     command && copyable(command));
 }
 
+const MAX_NAMED = 8;
+
+/** The largest buckets that have no finished backup. Each links to its settings, where it can be marked. */
+function noBackup({ buckets, more }) {
+  const largest = [...buckets].sort((one, other) => other.bytes - one.bytes);
+  const others = largest.slice(MAX_NAMED), over = more ? "over " : "";
+  const title = (folder) => (folder ? h("a", { href: settingsLink(folder) }, named(folder)) : "Files outside buckets");
+  return h("div.stack.tight.no-backup", {},
+    largest.slice(0, MAX_NAMED).map(({ folder, bytes }) => h("p", {}, title(folder), ` ${size(bytes)}`)),
+    others.length > 0 && h("p.soft", {},
+      `And ${over}${others.length} more, with ${over}${size(others.reduce((sum, each) => sum + each.bytes, 0))}.`),
+    h("p.soft", {}, "An admin backs up all buckets and users with one mirror:"),
+    copyable("dfs mirror add cloud --all --backup-key backup.key"));
+}
+
 function mirror({ name, folder, target, state, lag, problem, refused, held_deletes, keeps_past }) {
   const progress = { current: "up to date", "first round": `in its first round for ${lag}` }[state] ?? `${lag} behind`;
   const trouble = [
@@ -68,7 +85,8 @@ function mirror({ name, folder, target, state, lag, problem, refused, held_delet
   ];
   return h("li", {},
     h("p", {}, h("b", {}, named(name)), " ", h(state === "behind" ? "span.error" : "span", {}, `is ${progress}`)),
-    h("p.soft", {}, named(folder), target ? [" to ", named(target)] : " has not been copied yet"),
+    h("p.soft", {}, folder === "*" ? "Everything" : named(folder),
+      target ? [" to ", named(target)] : " has not been copied yet"),
     keeps_past === false && h("p.soft", {}, "The target keeps no past."),
     trouble.filter(Boolean).map((sentence) => h("p.error", {}, sentence)));
 }

@@ -328,14 +328,22 @@ function mirrors(bucket) {
   ], "Add", (values) => change(bucket, "mirror", values));
   return {
     title: "Mirror", right: "admin",
-    content: bucket.mirrors.length ? bucket.mirrors.map((mirror) => mirrorLines(bucket, mirror))
-      : [value("None."), note("A mirror keeps a copy at another site: in a second cluster, or at any S3 service.")],
-    actions: button("Add a mirror", add),
+    content: [
+      bucket.mirrors.length ? bucket.mirrors.map((mirror) => mirrorLines(bucket, mirror))
+        : [value("None."), note("A mirror keeps a copy at another site: in a second cluster, or at any S3 service.")],
+      bucket.exempt && note("This bucket is marked as needing no backup."),
+    ],
+    actions: [
+      button("Add a mirror", add),
+      button(bucket.exempt ? "Needs a backup" : "Needs no backup",
+        () => change(bucket, "exempt", { on: !bucket.exempt })),
+    ],
   };
 }
 
 function mirrorLines(bucket, mirror) {
   const { name, target, problem, refused, held_deletes } = mirror;
+  if (mirror.folder === "*") return value("The mirror ", named(name), " covers all buckets. Safety shows how far it is.");
   const act = (text, route, title) => bucket.may.admin &&
     button(text, () => change(bucket, route, { name, count: held_deletes }, title, text), "bare");
   return h("div.stack.tight", {},

@@ -411,6 +411,8 @@ class SettingsTests(FamilyCase):
         self.press_in("Mirror", "Add a mirror")
         self.press("Add")
         self.says("Mirror", "dfs mirror run offsite")
+        self.press_in("Mirror", "Needs no backup")
+        self.says("Mirror", "marked as needing no backup")
         self.look("settings")
 
     def shards(self):

@@ -43,6 +43,7 @@ class SafetyTests(BrowserCase):
         self.upload(self.local("note", 10), f"{ODD}/{MARKUP}")
         self.dfs("mirror", "add", "attic", "photos")
         self.sees(".mirrors", "attic is in its first round")
+        self.sees(".no-backup", "photos/")
         self.dfs("mirror", "add", "secret", ODD, "--alarm-after", "1s")
         self.sees(".mirrors", re.compile(r"secret is [\d.]+ s behind"))
         self.sees(".mirrors", ODD)

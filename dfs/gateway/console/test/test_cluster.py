@@ -46,6 +46,23 @@ class ReplicationTests(ConsoleCase):
         self.assertIn("They get 1 copy,", self.call("GET health")["verdict"]["detail"])
 
 
+class BackupTests(ConsoleCase):
+    def test_buckets_without_a_backup(self):
+        """Each user sees those that it may list, until an admin marks them."""
+
+        def named(console):
+            self.wait(1)
+            return [each["folder"] for each in self.call("GET health", 200, console)["no_backup"]["buckets"]]
+
+        self.store("box/own", "other/file")
+        user = self.user_with(Right.ALL | Right.MANAGE, "box/")
+        self.assertEqual((named(self.admin), named(user)), (["box/", "other/"], ["box/"]))
+        self.call("POST exempt", 403, user, folder="box/", on=True)
+        self.call("POST exempt", folder="box/", on=True)
+        self.assertEqual((named(self.admin), named(user)), (["other/"], []))
+        self.assertTrue(self.call("GET settings", folder="box/")["exempt"])
+
+
 class SecretsTests(ConsoleCase):
     def test_user_learns_nothing(self):
         """No route tells someone who is no admin of a webhook, another user, or a folder that they may not list."""

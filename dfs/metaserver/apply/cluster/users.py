@@ -65,6 +65,27 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     return added
 
 
+def restore_account(state: Transaction, command: commands.RestoreAccount) -> Done:
+    """It can be repeated, and never undoes what an admin has done since."""
+    name = command.user.name
+    if name != ADMIN.name and state.account(name) is None:
+        named_policies.check_exist(state, command.terms.policies)
+        state.put_account(name, evolve(_new_account(state, command.user), terms=command.terms))
+
+    account = _account(state, name)
+    if account.user != command.user or evolve(account.terms, origin="") != evolve(command.terms, origin=""):
+        raise FileExists(
+            f"there is a user {name} with other rights already", hint="remove that user, and restore again"
+        )
+
+    known = (*(each.info.number for each in account.keys), *state.access().revoked)
+    if command.key is not None and command.key.info.number not in known:
+        add_key(
+            state, commands.AddKey(command.operation, account.user, False, command.key, own_policy=command.own_policy)
+        )
+    return Done()
+
+
 def change_key(state: Transaction, command: ChangeKey) -> Done:
     account = _account(state, command.name)
     former = _key(account, command.former)

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from attrs import evolve, frozen
 
-from dfs.metaserver.apply.files import due, provenance
+from dfs.metaserver.apply.files import due, feed, provenance
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
@@ -24,7 +24,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Locked
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import Locking, top_folder
-from dfs.protocol.messages.history import LockSnapshot, SetLock
+from dfs.protocol.messages.history import Cause, ChangeKind, LockSnapshot, SetLock
 from dfs.protocol.values import LAST_DATE_MS, FileSpec, Lock, LockMode, Provenance
 
 SLACK_MS = 1000  # by which cluster time may lag behind wall time
@@ -197,6 +197,8 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
     file = provenance.amended(file, command.by_import)
     state.put_file(file_id, file)
     due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
+    if present is not None and present[0] == file_id and state.folder(name).mirrored:  # whole mirrors copy locks
+        feed.note(state, name, ChangeKind.PUT, file.past.version_id, file, Cause.PROPERTIES)
     return describe(file_id, file)
 
 

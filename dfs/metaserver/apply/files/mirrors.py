@@ -22,15 +22,20 @@ from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorS
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 
 
-def add(state: Transaction, command: m.AddMirror) -> Mirror:
-    name, folder = command.name, command.folder
-    check_top_folder(folder)
+def check_new(state: Transaction, name: str) -> None:
+    """Raises BadRequest or FileExists unless a mirror of this name may be added."""
     if not NAME.fullmatch(name):
         raise BadRequest(f"{quoted(name)} cannot be the name of a mirror", hint="use letters, digits, _, . and -")
     if state.has(MIRRORS, name):
         raise FileExists(f"there is a mirror named {name} already", hint="choose another name")
     if len(state.keys(MIRRORS, MAX_MIRRORS)) == MAX_MIRRORS:
         raise BadRequest(f"the cluster has {MAX_MIRRORS} mirrors, which is the limit", hint="remove one")
+
+
+def add(state: Transaction, command: m.AddMirror) -> Mirror:
+    name, folder = command.name, command.folder
+    check_top_folder(folder)
+    check_new(state, name)
     former = state.folder(folder).settings.history
     snapshots.set_history(state, m.SetHistory(command.operation, folder, evolve(former, feed=True), former))
     mirror = Mirror(name, folder, command.user, command.alarm_ms, state.stamp(), position_ms=state.wall_ms())
@@ -40,9 +45,8 @@ def add(state: Transaction, command: m.AddMirror) -> Mirror:
 
 def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
     """The feed stays on, because others may read it."""
-    mirror = _named(state, command.name)
-    _release(state, mirror, mirror.position)
-    _release(state, mirror, mirror.round)
+    mirror = named(state, command.name)
+    release_snapshots(state, mirror)
     state.put(MIRRORS, mirror.name, None)
     return mirror
 
@@ -52,31 +56,35 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
     Confirm the deletes that a mirror holds back.  Nothing is confirmed in advance by accident: it would still hold on
     the day of a mistake.
     """
-    mirror = _named(state, command.name)
+    mirror = named(state, command.name)
     if mirror.doubted == RESTORED:
         if command.count:  # the admin was shown deletes, and not that newer files at the target would be replaced
             raise waiting(mirror.name)
         return _begin_anew(state, mirror)
-    if not command.always and not mirror.report.held_deletes:
-        raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
-    if command.count not in (0, held := mirror.report.held_deletes):
-        message = f"the mirror {mirror.name} now holds {held} deletes back, not {command.count}"
-        raise PreconditionFailed(message, hint="nothing was confirmed; look at the folder again")
+    check_confirmation(mirror, command)
     mirror = evolve(mirror, confirmed=NEVER if command.always else mirror.held_at or state.stamp())
     state.put(MIRRORS, mirror.name, mirror)
     return mirror
 
 
+def check_confirmation(mirror: Mirror, command: m.ConfirmDeletes) -> None:
+    """Raises BadRequest or PreconditionFailed unless the admin has seen the deletes that are held."""
+    if not command.always and not mirror.report.held_deletes:
+        raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
+    if command.count not in (0, held := mirror.report.held_deletes):
+        message = f"the mirror {mirror.name} now holds {held} deletes back, not {command.count}"
+        raise PreconditionFailed(message, hint="nothing was confirmed; look at the folder again")
+
+
 def stop_all(state: Transaction) -> None:
     """Entries may have been lost, so a target may hold the only copy of newer files.  Each waits for an admin."""
     for (name,) in state.keys(MIRRORS, MAX_MIRRORS):
-        state.put(MIRRORS, name, evolve(_named(state, name), doubted=RESTORED))
+        state.put(MIRRORS, name, evolve(named(state, name), doubted=RESTORED))
 
 
 def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
-    _release(state, mirror, mirror.position)
-    _release(state, mirror, mirror.round)
+    release_snapshots(state, mirror)
     new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
     new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0, doubted=new.added * state.has_level(7))
     state.put(MIRRORS, new.name, new)
@@ -84,13 +92,20 @@ def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
 
 
 def move(state: Transaction, command: m.MoveMirror) -> Mirror:
-    mirror, step = _named(state, command.name), command.step
+    mirror = stepped(state, named(state, command.name), command)
+    state.put(MIRRORS, mirror.name, mirror)
+    return mirror
+
+
+def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror:
+    """Take and release the snapshots of one step.  Returns the record that the caller must store."""
+    step = command.step
     if mirror.folder != command.folder:  # the user's rights were checked for the folder of the command
         raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")
     if mirror.doubted == RESTORED and step not in (MirrorStep.REPORT, MirrorStep.WAIT):
         raise waiting(mirror.name)
     if step in (MirrorStep.RENEW, MirrorStep.FINISH) and (command.runner != mirror.runner or not mirror.round):
-        raise PreconditionFailed(f"another process has taken over the mirror {mirror.name}", hint="run only one")
+        raise taken_over(mirror.name)
     if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
         _release(state, mirror, mirror.round)
         stamp, wall_ms, files = state.stamp(), state.wall_ms(), quota.usage(state, mirror.folder).files
@@ -109,15 +124,22 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
         mirror = evolve(mirror, doubted=state.stamp())
     elif step is MirrorStep.REPORT and (report := command.report) and not report.problem and state.has_level(6):
         mirror = evolve(mirror, held_at=mirror.round if report.held_deletes else 0)  # a round has run to its end
-    mirror = evolve(mirror, report=command.report or mirror.report)
-    state.put(MIRRORS, mirror.name, mirror)
-    return mirror
+    return evolve(mirror, report=command.report or mirror.report)
 
 
-def _named(state: Transaction, name: str) -> Mirror:
+def taken_over(name: str) -> PreconditionFailed:
+    return PreconditionFailed(f"another process has taken over the mirror {name}", hint="run only one")
+
+
+def named(state: Transaction, name: str) -> Mirror:
     if (mirror := state.get(MIRRORS, name)) is None:
         raise FileNotFound(f"there is no mirror named {quoted(name)}", hint="`dfs mirror list` shows them")
     return mirror
+
+
+def release_snapshots(state: Transaction, mirror: Mirror) -> None:
+    _release(state, mirror, mirror.position)
+    _release(state, mirror, mirror.round)
 
 
 def _release(state: Transaction, mirror: Mirror, stamp: int) -> None:

@@ -26,7 +26,7 @@ from dfs.metaserver.tables.records import NEVER, RemovalRecord
 from dfs.metaserver.tables.schema import EXPIRY, NAMED_POLICIES, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
-from dfs.protocol.messages import Done
+from dfs.protocol.messages import Done, SetExempt
 from dfs.protocol.messages.folders import (
     MAX_REMOVALS,
     Expiry,
@@ -63,6 +63,13 @@ def set_quota(state: Transaction, command: SetQuota) -> Done:
     quota.put_usage(state, folder, evolve(quota.usage(state, folder), quota=command.quota))
     if command.quota is not None:
         _make_again(state, folder)
+    return Done()
+
+
+def set_exempt(state: Transaction, command: SetExempt) -> Done:
+    if command.on and command.folder and state.first(NAMES, command.folder) is None:
+        raise FileNotFound(f"there is no bucket named {quoted(command.folder)}", hint="`dfs ls` lists them")
+    change(state, command.folder, is_exempt=command.on)
     return Done()
 
 

@@ -212,7 +212,8 @@ def due_ms(state: Transaction, folder: str) -> int:
 def tend(state: Transaction, command: TendHistory) -> Changed:
     """Run one step of the upkeep of a folder's history: take scheduled snapshots, trim the feed, release old files."""
     folder = command.folder
-    check_top_folder(folder)
+    if folder:  # the files outside buckets have a past too, if a whole mirror reads them
+        check_top_folder(folder)
     if _is_scheduled(state, state.folder(folder)):
         _run_schedules(state, folder)
     feed.trim(state, folder, STEP)

@@ -15,6 +15,15 @@ class HuntTests(SynchronousTestCase):
             checked.update(result.operations)
         self.assertLessEqual({"restore", "promotion", "held", "read by time", "ended by age", "health"}, checked)
 
+    def test_all_buckets(self):
+        """Buckets and users come and go under a mirror of all buckets, and a new cluster gets what was there last."""
+        checked = set()
+        for seed in (1, 5):
+            (result,) = Run(seed, focus="mirror").results()
+            self.assertEqual(result.violations, (), seed)
+            checked.update(result.operations)
+        self.assertLessEqual({"restore of all", "bucket held"}, checked)
+
     def test_repeatable(self):
         """A seed gives the same trace again, although processes were killed in the middle of their coroutines."""
         run = Run(6, keep=frozenset(range(3)), focus="mirror")

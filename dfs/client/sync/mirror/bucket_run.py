@@ -1,0 +1,143 @@
+"""One bucket of a whole mirror.  Its rounds are those of any mirror; the whole mirror says when they run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Any
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError
+from dfs.client.health.words import shell_word
+from dfs.client.results import RoundResult
+from dfs.client.sync.bucket_settings import Stored
+from dfs.client.sync.mirror import exact_settings
+from dfs.client.sync.mirror.catalog import owner_of
+from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.places import FolderPlace, Place
+from dfs.client.sync.mirror.rounds import Round
+from dfs.client.sync.mirror.run import LONGEST_BACKOFF, LONGEST_REST, Runner, check_owner, cut_text
+from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged
+from dfs.client.sync.mirror.views import SourceView
+from dfs.protocol.messages import ALL_BUCKETS, Mirror, MirrorBucket, MirrorStep
+from dfs.runtime.errors import CommandFailed, UsageError
+
+
+class BucketRunner(Runner):
+    """
+    :param setup: has the rate limit that all buckets share.
+    :param number: that of the process.
+    :ivar is_gone: the bucket is gone or is left out, and the target has no file of it.
+    """
+
+    def __init__(self, setup: Setup, options: MirrorOptions, folder: str, cluster: str, number: int) -> None:
+        super().__init__(setup, options)
+        self._setup, self._folder, self._cluster, self._number = setup, folder, cluster, number
+        self._former_owners: Collection[str] = ()
+        self._settings: dict[str, Any] = {}
+        self._rest_until = 0.0
+        self.is_gone = False
+
+    def is_due(self, bucket: MirrorBucket) -> bool:
+        """Whether a round would get any further now."""
+        mirror, now = bucket.mirror, self._reactor.seconds()
+        if now < self._rest_until:
+            return False
+        if bucket.has_changed or mirror.report.problem:
+            return True
+        if mirror.report.held_deletes:
+            return mirror.confirmed > 0
+        return mirror.round > 0 or now >= self._retry_at
+
+    async def catch_up(self, client: BaseClient, place: Place, former_owners: Collection[str]) -> list[RoundResult]:
+        """Run a round, and one more if that had an old snapshot.  An error is reported to the cluster, and raised."""
+        source, began = SourceView.of_bucket(client, self._folder), self._reactor.seconds()
+        self._former_owners, self.is_gone = former_owners, False
+        results = []
+        try:
+            await self._check_not_a_backup(source, place)
+            mirror, _ = await self._find(source)
+            is_resumed = mirror.round > 0 and not self._renews
+            results.append((await self._round(source, mirror, place, {}))[1])
+            if is_resumed and (found := await self._find(source))[1]:
+                results.append((await self._round(source, found[0], place, {}))[1])
+        except (DFSError, CommandFailed, UsageError) as error:
+            self._backoff = min(max(2 * self._backoff, 1.0), LONGEST_BACKOFF)
+            self._rest_until = self._reactor.seconds() + self._backoff
+            with suppress(DFSError, CommandFailed):  # the source may be what is away
+                mirror, _ = await self._find(source)
+                await self._report(source, mirror, MirrorStep.REPORT, problem=cut_text(str(error)))
+            raise
+        if self._renews:  # the next round does the same work again
+            self._rest_until = self._reactor.seconds() + min(2 * (self._reactor.seconds() - began), LONGEST_REST)
+        return results
+
+    async def _check_not_a_backup(self, source: BaseClient, place: Place) -> None:
+        """Two clusters that back each other up would copy their copies without end.  Raises CommandFailed."""
+        if not self._folder:
+            return
+        try:
+            state = await FolderPlace(self._setup, source, self._folder, self._folder).load()
+        except (ChunkUnreadable, StateDamaged):  # it is only a file of that name
+            return
+        if state is not None and state.folder == ALL_BUCKETS:
+            self.is_gone = not await _has_files(place)
+            command = f"dfs mirror exempt {shell_word(self._folder)}"
+            raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")
+
+    async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
+        """The cluster refuses each step of a process that has lost the whole mirror, so no number is compared here."""
+        found = await client.mirrors.find(self._options.name)
+        return found.mirror, found.lag_ms is not None
+
+    async def _load(self, mirror: Mirror, place: Place) -> State | None:
+        """A state that is taken over counts as that of a mirror which was added earlier.  It keeps its settings."""
+        if (state := await place.load()) is None:
+            return None
+        is_own = (state.cluster, state.folder, state.name) == (self._cluster, mirror.folder, mirror.name)
+        if is_own and not state.is_promoted:
+            return state
+        is_inherited = owner_of(state) in self._former_owners and not state.is_promoted
+        if not is_inherited and not self._options.take_over:
+            check_owner(state, self._cluster, mirror, place)
+        return State(self._cluster, mirror.folder, mirror.name, 0, 0, settings=state.settings, version=state.version)
+
+    async def _begin_at_target(
+        self, client: BaseClient, mirror: Mirror, place: Place, state: State | None, settings: dict[str, Any]
+    ) -> State:
+        """The settings are read after the snapshot, so a later change of them is work for the next round."""
+        present = await Stored.read(client, mirror.folder)
+        self._settings = meanwhile = exact_settings.document_of(present, mirror.folder)
+
+        former = None
+        with suppress(BadRequest):  # damaged ones are replaced
+            former = exact_settings.stored_in(state.settings) if state else None
+        if state is not None and former is not None:
+            is_removed = not mirror.round_files
+            meanwhile = state.settings if is_removed else exact_settings.for_mixed_copy(former, present, mirror.folder)
+        state = state and evolve(state, settings=meanwhile)
+        return await super()._begin_at_target(client, mirror, place, state, meanwhile)
+
+    async def _ending_state(self, work: Round, mirror: Mirror, place: Place, settings: dict[str, Any]) -> State:
+        """While the copy has files that the source has lost, it keeps the settings that protected them."""
+        state = work.next_state()
+        if work.is_finished and mirror.round_files:
+            return evolve(state, settings=self._settings)
+        self.is_gone = work.is_finished and not await _has_files(place)
+        return evolve(state, settings={}) if self.is_gone else state
+
+    async def _keep(self, work: Round, place: Place) -> bool | None:
+        """The whole mirror does that, once for all buckets."""
+        return None
+
+    def _confirmation(self, mirror: Mirror) -> str:
+        return f"{super()._confirmation(mirror)} --bucket {shell_word(mirror.folder or '/')}"
+
+
+async def _has_files(place: Place) -> bool:
+    async for path, entry in place.listing():
+        if path not in OWN_FILES and (path or entry.size):
+            return True
+    return False

@@ -1,0 +1,107 @@
+"""All settings of a bucket as a whole mirror saves them, and how a restore of all buckets sets them again.
+
+The state of each bucket has the document of settings.py, with two more keys: STORED holds the bytes of Stored, and is
+missing if the bucket is gone.  NARROWED says that its public access was left out.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import BadRequest, FileExists
+from dfs.client.sync import bucket_settings as table
+from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting, CannotSet, Stored
+from dfs.client.sync.mirror.settings import NotApplied, as_document
+from dfs.codec.compile import Codec, Malformed, UnknownVersion
+from dfs.protocol import messages as m
+from dfs.protocol.messages.permits import MAX_STATEMENTS
+from dfs.protocol.messages.public import PublicBlock
+
+STORED, NARROWED = "stored", "narrowed"
+STORED_CODEC = Codec(Stored, version=1)
+
+
+def document_of(stored: Stored, folder: str) -> dict[str, Any]:
+    return as_document(stored, folder) | {STORED: STORED_CODEC.encode(stored).hex()}
+
+
+def stored_in(document: dict[str, Any]) -> Stored | None:
+    """The settings in a state, or None if it has none.  Raises BadRequest."""
+    if STORED not in document:
+        return None
+    try:
+        return STORED_CODEC.decode(bytes.fromhex(document[STORED]))
+    except (Malformed, UnknownVersion, TypeError, ValueError) as error:
+        hint = "if a newer dfs wrote them, upgrade; `dfs mirror restore` fetches one bucket without them"
+        raise BadRequest("the settings in its copy cannot be read", hint) from error
+
+
+def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, Any]:
+    """The document for a copy that may hold files from the times of both settings, such as the files of a bucket that
+    was deleted and those of a new one of its name.  No file may come back less protected than it was."""
+    settings = present.settings
+    if former.settings.locking is not None and settings.locking is None:
+        settings = evolve(settings, locking=former.settings.locking, versioning=m.Versioning.ENABLED)
+
+    before, now = former.settings.public, settings.public
+    if before == now:
+        return document_of(evolve(present, settings=settings), folder)
+    denials = dict.fromkeys(each for each in (*now.statements, *before.statements) if each.denies)
+    private = m.Public(m.PublicPolicy(statements=tuple(denials)[:MAX_STATEMENTS]), block=now.block)
+    narrowed = document_of(evolve(present, settings=evolve(settings, public=private)), folder)
+    return narrowed | {NARROWED: bool(now.rules(folder))}
+
+
+async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
+    """Set what must hold before the first file arrives.  Raises DFSError."""
+    own = await Stored.read(client, folder)
+    public, own_public = saved.settings.public, own.settings.public
+    if table.POLICY.get(saved) and table.POLICY.get(own) not in (None, table.POLICY.get(saved)):
+        raise FileExists("a bucket of this name has another policy", "remove that policy, and restore again")
+
+    # A policy may be stored that a block keeps out of force.  It must not be in force for a moment.
+    if in_force := public.block & (PublicBlock.ACLS | PublicBlock.POLICIES) & ~own_public.block:
+        await client.users.set_public_block(folder, own_public.block | in_force)
+    # The default lock comes last, or each file would get a new one in place of its own.
+    if saved.settings.locking is not None and own.settings.locking is None:
+        await client.versions.enable(folder)
+        await client.versions.set_locking(folder, m.Locking(longest_ms=saved.settings.locking.longest_ms))
+        own = await Stored.read(client, folder)
+    return await _set_rows(client, folder, saved, own, is_last=False)
+
+
+async def set_last(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
+    """Set what would have acted on the files as they arrived.  Raises DFSError."""
+    return await _set_rows(client, folder, saved, await Stored.read(client, folder), is_last=True)
+
+
+async def _set_rows(client: BaseClient, folder: str, saved: Stored, own: Stored, is_last: bool) -> NotApplied:
+    rest = NotApplied()
+    for row in (each for each in SETTINGS if each.is_set_last == is_last):
+        wanted, present = row.get(saved), row.get(own)
+        if wanted is None or wanted == present or (row is table.REDUNDANCY and wanted.automatic):
+            continue
+        if _is_own(row, present):
+            rest.own.append(row.title)
+            continue
+        assert row.set is not None
+        try:
+            if row is table.POLICY:  # with its text
+                await client.users.set_public_policy(folder, saved.settings.public.policy)
+            else:
+                await row.set(client, folder, wanted | (present or 0) if row is table.BLOCK else wanted)
+        except CannotSet:
+            rest.left.append(row.title)
+    return rest
+
+
+def _is_own(row: BucketSetting, present: Any) -> bool:
+    """Whether an admin has given the new bucket this value, and not an earlier step of the restore or `dfs serve`."""
+    if present is None or row is table.BLOCK:
+        return False
+    if row is table.LOCKING:
+        return bool(present.mode)
+    return not (row is table.REDUNDANCY and present.automatic)

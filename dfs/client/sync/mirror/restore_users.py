@@ -1,0 +1,148 @@
+"""Brings the users of a backup into a cluster.
+
+Nobody may do more than before at any moment, so the keys come last: after the policies, the users and their groups.
+A user gets no key while any of those is missing or differs, because that could lift a denial.  Whatever the cluster
+has already stays as it is, so this can be repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from contextlib import suppress
+
+from attrs import evolve
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import DFSError, FileExists, PermissionDenied, Unavailable
+from dfs.client.sync.observer import SyncObserver
+from dfs.protocol import messages as m
+from dfs.protocol.messages.permits import BUILT_IN
+from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
+from dfs.protocol.security.logins import access_key_id
+
+REMOVE = "remove it, and restore again"
+
+
+def without_ended_keys(past: SavedUsers, present: SavedUsers | None) -> tuple[SavedUsers, int]:
+    """The users of an earlier time, with only the keys that work just the same today; and how many were left out."""
+    working = set()
+    if present is not None:
+        shut_out = {name for group in present.groups if group.disabled for name in group.members}
+        enabled = (each for each in present.accounts if not each.terms.disabled and each.user.name not in shut_out)
+        working = {key for account in enabled for key in account.keys}
+
+    accounts = tuple(evolve(each, keys=tuple(key for key in each.keys if key in working)) for each in past.accounts)
+    left_out = sum(len(each.keys) for each in past.accounts) - sum(len(each.keys) for each in accounts)
+    return evolve(past, accounts=accounts), left_out
+
+
+class UserRestore:
+    """:ivar failures: how many things the observer was told of.  ``users`` came back with all their keys."""
+
+    def __init__(self, client: BaseClient, saved: SavedUsers, observer: SyncObserver) -> None:
+        self._client, self._saved, self._observer = client, saved, observer
+        self._lacking: set[str] = set()  # policies
+        self.failures = self.users = 0
+
+    async def bring_targets(self) -> None:
+        """The targets of notifications.  The rules of buckets name them, so they come before the buckets."""
+        names = {each.target.name for each in (await self._client.notify.list()).deliveries} - {""}
+        for target in (each for each in self._saved.targets if each.name not in names):
+            adding = self._client.notify.add(
+                target.text, command=target.is_command, heartbeat=target.is_heartbeat, name=target.name,
+                token=target.token.decode(errors="replace"),
+            )  # fmt: skip
+            await self._try(f"the {target.kind} target {target.name}".rstrip(), adding)
+
+    async def bring_users(self) -> None:
+        saved, users = self._saved, self._client.users
+        policies = {each.name: each for each in await users.policies()}
+        for policy in saved.policies:
+            if not await self._try(f"the policy {policy.name}", self._bring_policy(policy, policies.get(policy.name))):
+                self._lacking.add(policy.name)
+        # A built-in policy that was replaced here may allow more than it did.
+        replaced = {name for name, policy in BUILT_IN.items() if policies.get(name) != policy}
+        self._lacking |= replaced - {each.name for each in saved.policies}
+
+        made = {}
+        for account in saved.accounts:
+            if await self._try(f"the user {account.user.name}", self._bring_user(account)):
+                made[account.user.name] = account
+
+        groups = {each.name: each for each in await users.groups()}
+        incomplete: set[str] = set()
+        for group in saved.groups:
+            members = [name for name in group.members if name in made]
+            if not await self._try(
+                f"the group {group.name}", self._bring_group(group, groups.get(group.name), members)
+            ):
+                incomplete.update(members)
+
+        for name, account in made.items():
+            has_all = await self._try(f"the keys of {name}", self._bring_keys(account, name in incomplete))
+            self.users += has_all and account.user != m.ADMIN
+
+        providers = {each.name for each in await self._client.providers.list()}
+        for each in (each for each in saved.providers if each.provider.name not in providers):
+            await self._try(f"the provider {each.provider.name}", self._bring_provider(each))
+
+    async def _try(self, name: str, work: Awaitable[object]) -> bool:
+        try:
+            await work
+        except Unavailable:
+            raise
+        except DFSError as error:
+            self.failures += 1
+            self._observer.failed(name, error)
+            return False
+        return True
+
+    def _check_policies(self, names: tuple[str, ...]) -> None:
+        if lacking := self._lacking.intersection(names):
+            raise FileExists(f"the policy {min(lacking)} is not what it was", "mend that, and restore again")
+
+    async def _bring_policy(self, policy: m.NamedPolicy, present: m.NamedPolicy | None) -> None:
+        if present in (None, BUILT_IN.get(policy.name)):
+            await self._client.users.set_policy(policy.name, policy)
+        elif present != policy:
+            raise FileExists("another policy has this name", REMOVE)
+
+    async def _bring_user(self, account: SavedAccount) -> None:
+        self._check_policies(account.terms.policies)
+        await self._client.mirrors.restore_account(account.user, account.terms, None)
+
+    async def _bring_group(self, group: m.Group, present: m.Group | None, members: list[str]) -> None:
+        self._check_policies(group.policies)
+        if present is not None and (present.policies, present.disabled) != (group.policies, group.disabled):
+            raise FileExists("another group has this name", REMOVE)
+        await self._client.users.change_group(
+            group.name, add=members, attach=group.policies, disabled=group.disabled, create=True, origin=group.origin
+        )
+
+    async def _bring_keys(self, account: SavedAccount, lacks_group: bool) -> None:
+        if lacks_group and account.keys:
+            raise FileExists("a group of this user was not restored", "mend that, and restore again")
+        for key in account.keys:
+            name = f"the key {key.info.access_key or access_key_id(key.info.number)} of {account.user.name}"
+            await self._try(name, self._bring_key(account, key))
+
+    async def _bring_key(self, account: SavedAccount, key: m.SavedKey) -> None:
+        self._check_policies((key.info.terms.policy,))
+        try:
+            await self._client.mirrors.restore_account(account.user, account.terms, key)
+        except FileExists:
+            if not await self._is_first_key(account, key):
+                raise
+
+    async def _is_first_key(self, account: SavedAccount, key: m.SavedKey) -> bool:
+        """Whether admin has these S3 keys already, as `dfs serve` gives them from its environment."""
+        if account.user == m.ADMIN and key.info.access_key:
+            with suppress(PermissionDenied):
+                return await self._client.users.has_secret(
+                    key.info.access_key, key.chosen_secret.decode(errors="replace")
+                )
+        return False
+
+    async def _bring_provider(self, saved: m.Registration) -> None:
+        self._check_policies(tuple(rule.policy for rule in saved.provider.rules))
+        await self._client.mirrors.restore_provider(saved)

@@ -1,0 +1,241 @@
+"""The rules of a mirror of all buckets.  The commands of other mirrors pass through here to mirrors.py.
+
+Each bucket has a Mirror of its own, which follows the rules of mirrors.py.  It is made by the first step in the bucket,
+and ends when a round has finished and the bucket is gone.  The whole mirror's own record takes no snapshot.  It says
+who runs it, whether it waits, and when the users were saved.
+
+No command touches more than STEP buckets.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.files import feed, mirror_work, mirrors, quota
+from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.mirrors import MAX_SUMMED, bucket_title, is_current
+from dfs.metaserver.tables.records import NEVER, WholeRecord
+from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_TROUBLES, MIRROR_WORK, MIRRORS, USAGE, WHOLE_MIRRORS
+from dfs.metaserver.tables.table import MARK
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_WHOLE_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
+from dfs.protocol.values import check_name
+
+PUBLIC_KEY_LENGTH = 32
+
+
+def add(state: Transaction, command: m.AddMirror) -> Mirror:
+    if command.folder != ALL_BUCKETS or not command.public_key:
+        return mirrors.add(state, command)
+    if len(command.public_key) != PUBLIC_KEY_LENGTH:
+        raise BadRequest(f"the public key of a mirror has {PUBLIC_KEY_LENGTH} bytes")
+    mirrors.check_new(state, command.name)
+    if len(state.head.whole_mirrors) == MAX_WHOLE_MIRRORS:
+        raise BadRequest(f"{MAX_WHOLE_MIRRORS} mirrors cover all buckets, which is the limit", hint="remove one")
+
+    whole = Mirror(command.name, ALL_BUCKETS, command.user, command.alarm_ms, state.stamp())
+    state.head.whole_mirrors += (whole.name,)
+    state.put(WHOLE_MIRRORS, whole.name, WholeRecord(command.public_key))
+    return _store(state, evolve(whole, position_ms=state.wall_ms()))
+
+
+def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
+    whole = mirrors.named(state, command.name)
+    if not whole.is_whole:
+        return mirrors.remove(state, command)
+
+    name = whole.name
+    folders = [folder for table in (MIRROR_BUCKETS, MIRROR_WORK) for _, folder in state.keys(table, STEP, name, "")]
+    for folder in folders[:STEP]:
+        _forget(state, name, folder)
+    if len(folders) >= STEP:  # it waits meanwhile, so that a removal which was cut short raises an alarm
+        return _store(state, evolve(whole, doubted=RESTORED))
+
+    state.head.whole_mirrors = tuple(each for each in state.head.whole_mirrors if each != name)
+    state.put(WHOLE_MIRRORS, name, None)
+    state.put(MIRRORS, name, None)
+    return whole
+
+
+def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
+    """Returns the mirror with the number of deletes that were confirmed."""
+    whole = mirrors.named(state, command.name)
+    if not whole.is_whole:
+        if command.bucket not in (None, whole.folder):
+            raise BadRequest(f"the mirror {whole.name} is one of another bucket", hint="leave the bucket out")
+        return mirrors.confirm(state, command)
+    if whole.doubted == RESTORED:
+        if command.count or command.bucket is not None:
+            raise waiting(whole.name)
+        return _begin_anew(state, whole)
+
+    if command.bucket is None:
+        troubled = [_bucket(state, whole, key[1]) for key in state.keys(MIRROR_TROUBLES, MAX_SUMMED, whole.name, "")]
+        buckets = [each for each in troubled if each.report.held_deletes]
+    else:
+        _check_bucket(command.bucket)
+        if not quota.usage(state, command.bucket).files and not state.has(MIRROR_BUCKETS, whole.name, command.bucket):
+            raise FileNotFound(
+                f"the mirror {whole.name} does not know {bucket_title(command.bucket)}", "check the name"
+            )
+        buckets = [_bucket(state, whole, command.bucket)]
+    held = min(sum(each.report.held_deletes for each in buckets), NEVER)
+    shown = evolve(whole, report=evolve(whole.report, held_deletes=held))
+    mirrors.check_confirmation(shown, command)
+
+    if command.always and command.bucket is None:
+        _store(state, evolve(whole, confirmed=NEVER))
+        return shown
+    for bucket in buckets:
+        confirmed = NEVER if command.always else bucket.held_at or state.stamp()
+        state.put(MIRROR_BUCKETS, whole.name, bucket.folder, evolve(bucket, confirmed=confirmed))
+    return shown
+
+
+def move(state: Transaction, command: m.MoveMirror) -> Mirror:
+    whole, step = mirrors.named(state, command.name), command.step
+    if not whole.is_whole:
+        return mirrors.move(state, command)
+    if whole.doubted == RESTORED and step not in (MirrorStep.REPORT, MirrorStep.WAIT):
+        raise waiting(whole.name)
+    if step is MirrorStep.WAIT:  # what one bucket's copy shows holds for all
+        return _store(state, evolve(whole, doubted=RESTORED))
+    if command.folder == ALL_BUCKETS:
+        return _store(state, _move_whole(state, whole, command))
+    if step is not MirrorStep.DOUBT and command.runner != whole.runner:
+        raise mirrors.taken_over(whole.name)
+    return _move_bucket(state, whole, command)
+
+
+# ---- the whole
+
+
+def _store(state: Transaction, whole: Mirror) -> Mirror:
+    state.put(MIRRORS, whole.name, whole)
+    return whole
+
+
+def _record(state: Transaction, name: str) -> WholeRecord:
+    record = state.get(WHOLE_MIRRORS, name)
+    assert record is not None
+    return record
+
+
+def _begin_anew(state: Transaction, whole: Mirror) -> Mirror:
+    """A later ``added`` makes the records of all buckets void.  ``doubted`` keeps it, as the admin's consent."""
+    _list_again(state, whole.name)
+    new = Mirror(whole.name, ALL_BUCKETS, whole.user, whole.alarm_ms, state.stamp(), position_ms=state.wall_ms())
+    return _store(state, evolve(new, confirmed=whole.confirmed, doubted=new.added))
+
+
+def _move_whole(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
+    name, step = whole.name, command.step
+    if step in (MirrorStep.BEGIN, MirrorStep.RENEW):
+        _list_buckets(state, name)
+        mirror_work.cover(state, name, ALL_BUCKETS)
+        whole = evolve(whole, runner=command.runner, round=state.stamp(), round_ms=state.wall_ms())
+    elif step is MirrorStep.FINISH:
+        if command.runner != whole.runner or not whole.round:
+            raise mirrors.taken_over(name)
+        mirror_work.finish(state, name, ALL_BUCKETS)
+        state.put(WHOLE_MIRRORS, name, evolve(_record(state, name), saved=whole.round))
+        if whole.position or _has_copied_all(state, whole):
+            whole = evolve(whole, position=whole.round, position_ms=whole.round_ms)
+        whole = evolve(whole, round=0, round_ms=0)
+    elif step is MirrorStep.DOUBT:
+        _list_again(state, name)
+    return evolve(whole, report=command.report or whole.report)
+
+
+def _list_again(state: Transaction, name: str) -> None:
+    """The target may lack anything, so the users and each bucket get a round."""
+    state.put(WHOLE_MIRRORS, name, evolve(_record(state, name), listed_to=None, is_listed=False))
+    mirror_work.add(state, name, ALL_BUCKETS)
+
+
+def _list_buckets(state: Transaction, name: str) -> None:
+    """One step of the search for the buckets that were there before the mirror."""
+    record = _record(state, name)
+    if record.is_listed:
+        return
+    after = () if record.listed_to is None else (record.listed_to,)
+    folders = [folder for (folder,) in state.keys(USAGE, STEP, after=after)]
+    for folder in folders:
+        if quota.usage(state, folder).files:
+            mirror_work.add(state, name, folder)
+    is_listed = len(folders) < STEP
+    state.put(WHOLE_MIRRORS, name, evolve(record, listed_to=None if is_listed else folders[-1], is_listed=is_listed))
+
+
+def _has_copied_all(state: Transaction, whole: Mirror) -> bool:
+    """Whether the first round is over.  If there is much work, only some of it is looked at."""
+    if not _record(state, whole.name).is_listed:
+        return False
+    for _, folder in state.keys(MIRROR_WORK, STEP, whole.name, ""):
+        bucket = state.get(MIRROR_BUCKETS, whole.name, folder)
+        is_copied = bucket is not None and bucket.position > 0 and is_current(bucket, whole)
+        if folder != ALL_BUCKETS and not is_copied:
+            return False
+    return True
+
+
+# ---- one bucket
+
+
+def _check_bucket(folder: str) -> None:
+    quota.check_top(folder)
+    check_name(folder or "/")
+
+
+def _bucket(state: Transaction, whole: Mirror, folder: str) -> Mirror:
+    """The bucket's record.  If it has none that counts, one is stored, and the bucket's feed is turned on."""
+    former = state.get(MIRROR_BUCKETS, whole.name, folder)
+    if former is not None and is_current(former, whole):
+        return former
+    if former is not None:
+        mirrors.release_snapshots(state, former)
+    else:
+        record = feed.begun(state, state.folder(folder))
+        state.put_folder(folder, evolve(record, mirrored=record.mirrored + 1))
+
+    new = Mirror(whole.name, folder, whole.user, whole.alarm_ms, state.stamp(), position_ms=state.wall_ms())
+    if whole.doubted == whole.added:  # an admin has given up what the target has from a lost history
+        new = evolve(new, doubted=new.added)
+    if former is not None and former.confirmed == NEVER:
+        new = evolve(new, confirmed=NEVER)
+    state.put(MIRROR_BUCKETS, whole.name, folder, new)
+    mirror_work.add(state, whole.name, folder)
+    return new
+
+
+def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
+    name, folder = whole.name, command.folder
+    _check_bucket(folder)
+    before = _bucket(state, whole, folder)
+    bucket = mirrors.stepped(state, before, command)
+    state.put(MIRROR_BUCKETS, name, folder, bucket)
+
+    report = bucket.report
+    state.put(MIRROR_TROUBLES, name, folder, MARK if report.problem or report.refused or report.held_deletes else None)
+    if command.step in (MirrorStep.REPORT, MirrorStep.FINISH) and mirror_work.is_left_out(state, folder):
+        _forget(state, name, folder)
+    elif command.step is MirrorStep.DOUBT:
+        mirror_work.add(state, name, folder)
+    elif command.step is MirrorStep.FINISH:
+        has_work = mirror_work.finish(state, name, folder, has_refused=report.refused > 0)
+        if not has_work and not quota.usage(state, folder).files and bucket.confirmed != NEVER:
+            _forget(state, name, folder)
+    elif bucket.round != before.round:
+        mirror_work.cover(state, name, folder)
+    return evolve(bucket, confirmed=NEVER) if whole.confirmed == NEVER else bucket
+
+
+def _forget(state: Transaction, name: str, folder: str) -> None:
+    if (bucket := state.get(MIRROR_BUCKETS, name, folder)) is not None:
+        mirrors.release_snapshots(state, bucket)
+        record = state.folder(folder)
+        state.put_folder(folder, evolve(record, mirrored=record.mirrored - 1))
+    for table in (MIRROR_BUCKETS, MIRROR_WORK, MIRROR_TROUBLES):
+        state.put(table, name, folder, None)

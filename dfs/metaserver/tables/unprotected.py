@@ -1,0 +1,49 @@
+"""The search for buckets that have no finished backup.  Each call reads one bounded page."""
+
+from __future__ import annotations
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.mirrors import is_current
+from dfs.metaserver.tables.records import UsageRecord
+from dfs.metaserver.tables.visible import within
+from dfs.protocol.messages import Mirror, Right, Usage
+from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_MIRRORS
+from dfs.protocol.rights.judge import Principal
+
+PAGE = 256
+
+
+def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage], str | None]:
+    """Those that the user may list among the buckets from ``start`` on, and the start of the next page."""
+    mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
+    copied = {mirror.folder for mirror in mirrors if mirror.position}
+    wholes = [mirror for mirror in mirrors if mirror.is_whole]
+
+    # After the first round of a whole mirror, a bucket without a backup is among the few in which that has work.
+    if finished := [each.name for each in wholes if each.position]:
+        work = schema.MIRROR_WORK.page(store, PAGE + 1, finished[0], "", start=(finished[0], start))
+        rows = [(folder, schema.USAGE.get(store, folder) or UsageRecord()) for folder, _ in work]
+    else:
+        rows = within(store, user, _usage_from, start)
+
+    found = []
+    for folder, usage in rows[:PAGE]:
+        is_shown = folder != ALL_BUCKETS and usage.bytes > 0 and user.may(Right.LIST, folder)
+        if is_shown and folder not in copied and not _is_covered(store, folder, wholes):
+            found.append(Usage(folder, usage.files, usage.bytes, None))
+    return found, rows[-1][0] if len(rows) > PAGE else None
+
+
+def _usage_from(store: IKeyValueStore, start: str) -> list[tuple[str, UsageRecord]]:
+    return schema.USAGE.page(store, PAGE + 1, start=(start,))
+
+
+def _is_covered(store: IKeyValueStore, folder: str, wholes: list[Mirror]) -> bool:
+    """Whether a whole mirror has finished a round of the bucket, or the bucket needs none."""
+    for whole in wholes:
+        bucket = schema.MIRROR_BUCKETS.get(store, whole.name, folder)
+        if bucket is not None and bucket.position and is_current(bucket, whole):
+            return True
+    record = schema.FOLDERS.get(store, folder)
+    return record is not None and record.settings.is_exempt

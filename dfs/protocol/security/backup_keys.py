@@ -1,0 +1,142 @@
+"""The backup key, under which a whole mirror keeps the users and their secrets at its target.
+
+It is a private key of X25519.  The cluster has only the public key, so neither the cluster's disks nor the mirror's
+process can open a backup.  The public key is never shown, and it goes into each derived key.  So whoever can only
+write to the target cannot make up users either.
+
+======  =====  ======================================================================
+offset  bytes  meaning
+======  =====  ======================================================================
+0       1      version, 1
+1       8      id of the key: an HMAC under the public key
+9       32     a public key of X25519 that was drawn for this one use
+41             SavedUsers under AES-256-GCM, with bytes 0 to 40 as associated data
+======  =====  ======================================================================
+
+The key of AES is HKDF-SHA256 of the shared secret, with both public keys as its info.  It is used once, so the nonce
+is zero.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+import re
+from typing import Annotated
+
+from attrs import field, frozen
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from dfs.codec.compile import Codec, Malformed, UnknownVersion
+from dfs.codec.fields import AtMost
+from dfs.codec.record import record
+from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
+from dfs.protocol.messages.permits import MAX_NAMED_POLICIES, NamedPolicy
+from dfs.protocol.messages.saved_users import SavedKey
+from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Registration
+from dfs.protocol.messages.users import MAX_GROUPS, MAX_KEYS, MAX_USERS, Group, User, UserTerms
+
+
+@record
+class SavedAccount:
+    """A user, and the keys that are not revoked."""
+
+    user: User
+    terms: UserTerms
+    keys: Annotated[tuple[SavedKey, ...], AtMost(MAX_KEYS)]
+
+
+@record
+class SavedUsers:
+    """All that says who may do what, and all other secrets of the tables.  It leaves the cluster only sealed."""
+
+    accounts: Annotated[tuple[SavedAccount, ...], AtMost(MAX_USERS + 1)]
+    groups: Annotated[tuple[Group, ...], AtMost(MAX_GROUPS)]
+    policies: Annotated[tuple[NamedPolicy, ...], AtMost(MAX_NAMED_POLICIES)]
+    providers: Annotated[tuple[Registration, ...], AtMost(MAX_PROVIDERS)]
+    targets: Annotated[tuple[NotifyTarget, ...], AtMost(ALL_TARGETS)]
+
+
+KEY_LENGTH = 32
+SAVED_USERS = Codec(SavedUsers, version=1)
+
+_VERSION = b"\x01"
+_ID_END = 9
+_HEAD_END = _ID_END + KEY_LENGTH
+_NONCE = bytes(12)
+_LINE = re.compile("backup1:([a-z2-7]{56})")
+
+
+@frozen
+class BackupKey:
+    """The key that the owner keeps in another place."""
+
+    secret: bytes = field(repr=False)
+
+    def line(self) -> str:
+        """The key as one line.  It ends in a checksum, which finds a line that was mistyped."""
+        checksum = hashlib.sha256(self.secret).digest()[:3]
+        return "backup1:" + base64.b32encode(self.secret + checksum).decode().lower()
+
+    @classmethod
+    def parse(cls, line: str) -> BackupKey:
+        """Read what :meth:`line` gave.  Raises BadRequest, which does not repeat the line."""
+        if found := _LINE.fullmatch(line.strip()):
+            key = cls(base64.b32decode(found[1].upper())[:KEY_LENGTH])
+            if key.line() == found[0]:
+                return key
+        raise BadRequest("this is not a backup key, or it is mistyped", "give the whole line that begins with backup1:")
+
+    @property
+    def public_key(self) -> bytes:
+        return X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw()
+
+    def open(self, sealed: bytes) -> SavedUsers:
+        """Decrypt the users.  Raises PermissionDenied for a wrong key, and BadRequest for other bytes."""
+        newer = BadRequest("the users in this backup were saved by a newer dfs", "upgrade dfs on this machine")
+        if sealed[:1] > _VERSION:
+            raise newer
+        if sealed[1:_ID_END] != _key_id(self.public_key):
+            hint = "give the key that `dfs mirror add --all` saved, or leave it out to restore only the files"
+            raise PermissionDenied("this backup was made with another backup key", hint)
+
+        head = sealed[:_HEAD_END]
+        try:
+            drawn = X25519PublicKey.from_public_bytes(head[_ID_END:])
+            shared = X25519PrivateKey.from_private_bytes(self.secret).exchange(drawn)
+            return SAVED_USERS.decode(_cipher(shared, head, self.public_key).decrypt(_NONCE, sealed[_HEAD_END:], head))
+        except UnknownVersion:
+            raise newer from None
+        except (InvalidTag, Malformed, ValueError):
+            hint = "take an earlier copy with --at, or leave the key out to restore only the files"
+            raise BadRequest("the users in this backup are damaged, or someone has changed them", hint) from None
+
+
+def seal(plain: bytes, public_key: bytes, entropy: bytes) -> bytes:
+    """Encrypt the bytes of SavedUsers.  Raises ValueError for a key that is none.
+
+    :param entropy: KEY_LENGTH random bytes.
+    """
+    drawn = X25519PrivateKey.from_private_bytes(entropy)
+    head = _VERSION + _key_id(public_key) + drawn.public_key().public_bytes_raw()
+    shared = drawn.exchange(X25519PublicKey.from_public_bytes(public_key))
+    return head + _cipher(shared, head, public_key).encrypt(_NONCE, plain, head)
+
+
+def digest_of(plain: bytes, public_key: bytes) -> bytes:
+    """A digest that shows whether the users have changed.  Without the key, no guess can be checked against it."""
+    return hmac.digest(public_key, b"dfs backup digest 1" + plain, "sha256")
+
+
+def _key_id(public_key: bytes) -> bytes:
+    return hmac.digest(public_key, b"dfs backup key id 1", "sha256")[: _ID_END - 1]
+
+
+def _cipher(shared: bytes, head: bytes, public_key: bytes) -> AESGCM:
+    return AESGCM(HKDF(SHA256(), 32, None, b"dfs backup 1" + head + public_key).derive(shared))

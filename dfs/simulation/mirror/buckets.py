@@ -1,0 +1,176 @@
+"""A mirror of all buckets, while buckets and users come and go.  At the end a new cluster is restored from it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Coroutine
+from contextlib import nullcontext, suppress
+from datetime import UTC, datetime
+from itertools import count
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from dfs.client.api import Client
+from dfs.client.concurrency import at_most
+from dfs.client.errors import BadRequest, PermissionDenied
+from dfs.client.sync.bucket_settings import Stored
+from dfs.client.sync.mirror.catalog import path_of
+from dfs.client.sync.mirror.options import INTERVAL, Setup
+from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.options import SCHEME
+from dfs.protocol.messages import Right
+from dfs.protocol.security.backup_keys import BackupKey
+from dfs.protocol.security.logins import Login
+from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.simulation.mirror.events import PATIENCE
+from dfs.simulation.mirror.folder import paths_of
+from dfs.simulation.mirror.sites import COPY, NAME, TRANSFER, Sites, client_of
+from dfs.simulation.world.dice import Dice
+from dfs.simulation.world.host import World
+
+STEPS = 10
+PAUSES = (0.1, 2.0, INTERVAL, 1.5 * INTERVAL)
+BUCKETS = ("a/", "b/", "c/", "d/")
+"""They are few, so that a name is often used again."""
+
+
+class BucketHunt:
+    """:param keep: the numbers of the steps that happen; None is all."""
+
+    def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
+        self.sites = Sites(world)
+        self.events: Counter[str] = Counter()
+        self._world, self._keep, self._files = world, keep, self.sites.files
+        self._contents: dict[str, bytes] = {}
+        self._logins: dict[Login, bool] = {}  # whether each still works
+        self._numbers = count()
+
+    async def run(self) -> None:
+        sites, dice = self.sites, Dice(self._world.random("beginning"))
+        await sites.enter()
+        await self._files.users.change(NAME, ["*:read,list"])
+        await self.write(dice)
+        key = BackupKey.parse(await self._files.mirrors.add_all(NAME, user=NAME))
+        sites.mirror.start()
+
+        for step in range(STEPS):
+            if self._keep is None or step in self._keep:
+                await self._step(step, Dice(self._world.random(f"step {step}")))
+        sites.heal()
+        await self._catch_up()
+        unprotected = (await self._files.mirrors.unprotected()).buckets
+        sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
+        await self._check_restore(dice, key)
+
+    async def _step(self, step: int, dice: Dice) -> None:
+        event = dice.weighted(EVENTS)
+        self._world.note(f"step {step}: {event.__name__}")
+        self.events[event.__name__.replace("_", " ")] += 1
+        if dice.chance(0.6):
+            self.sites.draw_fault(step, Dice(self._world.random(f"fault {step}")))
+        await event(self, dice)
+        await self.sites.sleep(dice.pick(PAUSES))
+
+    # ---- events
+
+    def _names_in(self, bucket: str) -> list[str]:
+        return [name for name in self._contents if name.startswith(bucket)]
+
+    async def write(self, dice: Dice) -> None:
+        """Into a bucket that may be new, or outside buckets."""
+        bucket = dice.pick((*BUCKETS, ""))
+        for _ in range(1 + dice.below(3)):
+            name = f"{bucket}{dice.below(4)}"
+            self._contents[name] = dice.content(dice.pick((0, 10, 300)))
+            await self._files.upload(self._contents[name], name, replace=True, replication=1)
+
+    async def remove_bucket(self, dice: Dice) -> None:
+        """Its copy is not emptied unless an admin confirms that."""
+        if not (names := self._names_in(bucket := dice.pick(BUCKETS))):
+            return
+        if is_copied := dice.chance(0.6):
+            await self._catch_up()
+        for name in names:
+            await self._files.delete(name)
+            del self._contents[name]
+        await self._files.folders.remove_emptied(bucket)
+        if is_copied:
+            await self.sites.sleep(2.5 * INTERVAL)
+            self.sites.operations["bucket held"] += 1
+            kept = await paths_of(self.sites.copies, COPY + path_of(bucket))
+            self.sites.check(kept, f"the copy of {bucket} was emptied")
+
+    async def rename_bucket(self, dice: Dice) -> None:
+        old, new = dice.shuffled(BUCKETS)[:2]
+        if self._names_in(old) and not self._names_in(new):
+            await self._files.folders.rename(old, new)
+            for name in self._names_in(old):
+                self._contents[new + name.removeprefix(old)] = self._contents.pop(name)
+
+    async def change_settings(self, dice: Dice) -> None:
+        if self._names_in(bucket := dice.pick(BUCKETS)):
+            await self._files.folders.set_quota(bucket, 10**6 + dice.below(1000))
+            await self._files.users.set_public(bucket, dice.pick((0, Right.READ)))
+
+    async def add_user(self, dice: Dice) -> None:
+        self._logins[await self._files.users.add(f"app{next(self._numbers)}", [f"{dice.pick(BUCKETS)}:all"])] = True
+
+    async def revoke_key(self, dice: Dice) -> None:
+        if working := [login for login, works in self._logins.items() if works]:
+            login = dice.pick(working)
+            await dice.pick((self._files.users.revoke, self._files.users.remove))(login.user)
+            self._logins[login] = False
+
+    # ---- checks
+
+    async def _catch_up(self) -> None:
+        """Wait until the mirror is current, and confirm whatever it holds back."""
+
+        async def is_current() -> bool:
+            found = await self._files.mirrors.find(NAME)
+            if found.mirror.report.held_deletes:
+                with suppress(BadRequest):  # it holds none by now
+                    await self._files.mirrors.confirm(NAME)
+            return found.lag_ms is None and not found.mirror.round
+
+        await self.sites.until(is_current, PATIENCE, "the mirror catches up")
+
+    async def _check_restore(self, dice: Dice, key: BackupKey) -> None:
+        """The first try is cut short."""
+        sites = self.sites
+        settings = {bucket: await Stored.read(self._files, bucket) for bucket in BUCKETS if self._names_in(bucket)}
+        cluster = SimulatedCluster(self._world, sites.target.settings, "new-")
+        cluster.start()
+        await cluster.wait_ready()
+        new = await client_of(sites.laptop, cluster).__aenter__()
+        await sites.sleep(3.0)  # the members agree on their feature level
+
+        runtime = sites.laptop.runtime
+        setup = Setup(runtime, lambda: nullcontext(new), lambda: nullcontext(sites.copies), transfer=TRANSFER)
+        first = Deferred.fromCoroutine(restore_all(setup, SCHEME + COPY, key))
+        await at_most(sites.laptop.reactor, dice.between(0.0, 0.3), first)
+        await sites.sleep(2.0)
+        result = await restore_all(setup, SCHEME + COPY, key)
+        sites.operations["restore of all"] += 1
+        sites.check(result.is_complete, f"the restore is not complete: {result}")
+
+        restored = {name: await new.read(name) for name in await paths_of(new, "")}
+        sites.check(restored == self._contents, f"restored were {sorted(restored)}, not {sorted(self._contents)}")
+        for bucket, stored in settings.items():
+            sites.check(await Stored.read(new, bucket) == stored, f"{bucket} has come back with other settings")
+        for login, works in self._logins.items():
+            sites.check(await self._signs(new, login) == works, f"the key of {login.user} has changed its validity")
+
+    async def _signs(self, client: Client, login: Login) -> bool:
+        day = f"{datetime.fromtimestamp(self.sites.laptop.runtime.wall_time(), UTC):%Y%m%d}"
+        try:
+            return await client.users.signing_key(login.access_key_id, day, "here") == login.signing_key(day, "here")
+        except PermissionDenied:
+            return False
+
+
+EVENTS: list[tuple[Callable[[BucketHunt, Dice], Coroutine[Any, Any, None]], float]] = [
+    (BucketHunt.write, 5.0), (BucketHunt.remove_bucket, 2.5), (BucketHunt.rename_bucket, 2.0),
+    (BucketHunt.change_settings, 2.0), (BucketHunt.add_user, 1.5), (BucketHunt.revoke_key, 1.5),
+]  # fmt: skip
