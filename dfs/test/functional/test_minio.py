@@ -112,7 +112,8 @@ class MinioTests(GuideCase):
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the profile counts before them
         ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
-        profile, first, check, restore, take_over, *second_site, users = self.blocks("backups.md")[:9]
+        profile = self.blocks("backups.md")[0]
+        first, check, restore, take_over, *second_site = self.blocks("backups.md")[7:14]
         self.assertIn("): current", self.type(profile + first)[0])
         self.assertEqual(self.type(check), ("4 same\n", ""))
         self.refused_name()
@@ -124,7 +125,6 @@ class MinioTests(GuideCase):
         self.assertEqual(ours.get_bucket_tagging(Bucket="photos")["TagSet"], [{"Key": "site", "Value": "first"}])
         self.assertIn("copied 0 files", self.type(take_over)[0])
         self.second_site(*second_site, restored)
-        self.type(users)
 
     def emptied_buckets(self, minio, ours, switch):
         """One that has lost its last object is emptied here too.  One that was made anew is taken for a mistake."""

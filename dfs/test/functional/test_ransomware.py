@@ -48,7 +48,7 @@ class RansomwareCase(GuideCase):
 class SecondClusterTests(RansomwareCase):
     def test_good_files_come_back(self):
         """They do from a copy that the first site pushed, whatever its login tries, and from one that was pulled."""
-        prepare, push, restore = self.blocks("backups.md")[9:12]
+        prepare, push, restore = self.blocks("backups.md")[14:17]
         self.start_cluster()
         self.start_cluster()
         first, second = self.machines
@@ -99,7 +99,7 @@ class VersionedBucketTests(RansomwareCase):
         Path(self.folder, ".aws/config").write_text(profile("offsite", *MIRROR_KEYS) + profile("rescue", *KEYS))
         for alias, keys in {"offsite": KEYS, "mirror": MIRROR_KEYS}.items():
             self.environment[f"MC_HOST_{alias}"] = self.url.replace("//", f"//{':'.join(keys)}@")
-        prepare, run, restore = self.blocks("backups.md")[12:]
+        prepare, run, restore = self.blocks("backups.md")[17:]
         self.type(prepare)
         self.start_cluster()
         self.store(GOOD, "good")
