@@ -143,7 +143,7 @@ class GuardTests(SynchronousTestCase):
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
         cluster |= {m.GetTrends, m.GetSafety, m.GetSpace, m.GetLineage}
-        cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors}  # the lists are cut down to what the user may list
+        cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors, m.ListUnprotected}  # cut down to what it may list
         own = {m.GetAccess, m.GetTicket, m.GetTemporaryKey}
         self.assertEqual(self.allowed(self.user().login), {m.Echo, m.ReportCorrupt, *own, *cluster})
 
