@@ -179,9 +179,10 @@ def _tick(reactor: Any, seconds: float, look: Callable[[], None], timers: list[A
 async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:
     """Wait for the end of ``work``, good or bad, but not longer; then cancel it."""
     ended: Deferred[None] = Deferred()
+    is_waiting = True
 
     def end(_: object) -> None:
-        if not ended.called:
+        if is_waiting and not ended.called:
             ended.callback(None)
 
     late = reactor.callLater(seconds, end, None)
@@ -189,6 +190,7 @@ async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:
     try:
         await ended
     finally:
+        is_waiting = False  # if the collector is closing this coroutine, the cancel must not resume it
         if late.active():
             late.cancel()
         work.cancel()

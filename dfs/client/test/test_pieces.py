@@ -93,6 +93,13 @@ class ConcurrencyTests(SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(at_most(clock, 2.0, succeed(None))))
         self.assertEqual(clock.getDelayedCalls(), [])
 
+    def test_at_most_is_closed(self) -> None:
+        """The collector closes the coroutines of a simulated process that was killed.  That resumes none of them."""
+        coroutine = at_most(Clock(), 2.0, Deferred())
+        waiting = Deferred.fromCoroutine(coroutine)
+        coroutine.close()
+        self.assertNoResult(waiting)
+
 
 class SessionTests(SynchronousTestCase):
     """Operations (R44)."""
