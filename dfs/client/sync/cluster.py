@@ -8,11 +8,10 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 
-from attrs import field, frozen
+from attrs import frozen
 from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import ByteSemaphore
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import objects
@@ -36,7 +35,6 @@ class ToCluster(FlatRoute):
     target: BaseClient
     target_prefix: str
     repairs: bool = False
-    _large: ByteSemaphore = field(init=False, eq=False, factory=lambda: ByteSemaphore(LARGE_CHUNKS))
 
     async def remove(self, change: Change) -> bool:
         with suppress(FileNotFound):
@@ -65,7 +63,7 @@ class ToCluster(FlatRoute):
         info, copy = change.entry.info, partial(self._copy_now, change, advance)
         if info is None or info.chunk_size <= LARGE_CHUNK_SIZE:
             return await copy()
-        return await self._large.holding(min(info.size, info.chunk_size), copy)
+        return await self.budget.memory(LARGE_CHUNKS).holding(min(info.size, info.chunk_size), copy)
 
     async def _copy_now(self, change: Change, advance: Callable[[int], None]) -> int:
         async with await self.client.open(self.prefix + change.path) as file:

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any
 
-from attrs import define, field, frozen
+from attrs import Factory, define, field, frozen
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import for_each, locked, pause
+from dfs.client.concurrency import ByteSemaphore, for_each, locked, pause
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
@@ -72,11 +72,29 @@ class RateLimit:
         await pause(self.reactor, turn - now)
 
 
+class Budget:
+    """What bounds the memory of transfers.  Routes that run side by side share one.
+
+    :ivar large_files: a turn for each file above SMALL bytes that is in flight.
+    """
+
+    def __init__(self, options: TransferOptions) -> None:
+        self.large_files = Semaphore(options.at_once)
+        self._memory: dict[int, ByteSemaphore] = {}
+
+    def memory(self, limit: int) -> ByteSemaphore:
+        """The one semaphore of so many bytes."""
+        if limit not in self._memory:
+            self._memory[limit] = ByteSemaphore(limit)
+        return self._memory[limit]
+
+
 @frozen
 class FlatRoute(Route):
     """A route whose other side has flat names as the cluster has: a bucket, or a second cluster."""
 
     limit: RateLimit | None = field(default=None, kw_only=True)
+    budget: Budget = field(default=Factory(lambda self: Budget(self.options), takes_self=True), kw_only=True, eq=False)
 
     @abstractmethod
     async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
@@ -89,12 +107,12 @@ class FlatRoute(Route):
 
     async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
         reactor = self.runtime.reactor
-        meter, large = Meter(reactor.seconds, None, progress), Semaphore(self.options.at_once)
+        meter = Meter(reactor.seconds, None, progress)
 
         async def work(change: Change) -> None:
             size, error, copy = 0, None, partial(self._copy, change, meter.advance)
             try:
-                size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
+                size = await (copy() if change.entry.size <= SMALL else locked(self.budget.large_files, copy))
             except (Unavailable, ClusterFull):
                 raise
             except DFSError as failure:

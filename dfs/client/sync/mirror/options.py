@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.folders import under
 from dfs.client.names import check_name
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, TransferOptions
-from dfs.client.sync.route import RateLimit
+from dfs.client.sync.route import Budget, RateLimit
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
@@ -30,6 +30,7 @@ class Setup:
     :ivar folder_cluster: the cluster of the mirrored folder, or of the one that is restored.
     :ivar copy_cluster: the cluster of the copy, unless that lies in a bucket.
     :ivar limit: is set by the runner.
+    :ivar budget: is set where several buckets are copied at once.
     """
 
     runtime: Runtime
@@ -38,6 +39,13 @@ class Setup:
     observer: SyncObserver = SyncObserver()
     transfer: TransferOptions = TransferOptions()
     limit: RateLimit | None = None
+    budget: Budget | None = None
+
+    def route_budget(self) -> Budget:
+        return self.budget or Budget(self.transfer)
+
+    def with_shared_budget(self) -> Setup:
+        return evolve(self, budget=Budget(self.transfer))
 
 
 @frozen

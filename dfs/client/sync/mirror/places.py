@@ -125,7 +125,10 @@ class FolderPlace:
 
     def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
         use = self.setup
-        return ToCluster(client, use.transfer, use.runtime, prefix, self.client, self.prefix, repairs, limit=use.limit)
+        return ToCluster(
+            client, use.transfer, use.runtime, prefix, self.client, self.prefix, repairs,
+            limit=use.limit, budget=use.route_budget(),
+        )  # fmt: skip
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
         return FolderPlace(self.setup, client, prefix, "").route_from(self.client, self.prefix)
@@ -201,12 +204,14 @@ class BucketPlace:
         from dfs.client.sync.s3 import ToBucket
 
         use = self.setup
-        return ToBucket(client, use.transfer, use.runtime, prefix, self.bucket, limit=use.limit)
+        budget = use.route_budget()
+        return ToBucket(client, use.transfer, use.runtime, prefix, self.bucket, limit=use.limit, budget=budget)
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
         from dfs.client.sync.s3 import FromBucket
 
-        return FromBucket(client, self.setup.transfer, self.setup.runtime, prefix, self.bucket)
+        use = self.setup
+        return FromBucket(client, use.transfer, use.runtime, prefix, self.bucket, budget=use.route_budget())
 
 
 Place = FolderPlace | BucketPlace

@@ -58,6 +58,7 @@ async def restore_all(
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
     """
+    setup = setup.with_shared_budget()
     async with setup.folder_cluster() as client, open_place(setup, copy) as top:
         state = await top.load() if at is None else (await past.as_of(top, at))[1]
         if state is None:

@@ -65,6 +65,7 @@ class MirrorRunner(Runner):
         if not whole.is_whole:
             return await super()._rounds(client, place)
         await self._check_target(place)
+        place = evolve(place, setup=place.setup.with_shared_budget())
         try:
             result = await self._whole_round(client, whole, place)
             if self._options.once:

@@ -16,11 +16,13 @@ from dfs.client.context import Context
 from dfs.client.errors import BadRequest, Forbidden, Locked, PermissionDenied, PreconditionFailed
 from dfs.client.results import RoundResult
 from dfs.client.sync import bucket_settings as table
+from dfs.client.sync import options as transfers
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.bucket_run import BucketRunner
 from dfs.client.sync.mirror.state import OWN_FILES, STATE
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
+from dfs.client.sync.route import SMALL
 from dfs.client.sync.test.test_bucket_settings import SAMPLES
 from dfs.metaserver.tables import unprotected
 from dfs.protocol import messages as m
@@ -184,6 +186,25 @@ class BucketTests(WholeCase):
         self.assertEqual((self.unprotected(), self.status().state), (["a/"], "first round"))
         running.cancel()
         self.assertRaises(CancelledError, self.world.run_until, running, 10)
+
+    def test_large_files_share_their_turns(self):
+        """The buckets that are copied at once have no more large files in flight than one bucket would."""
+        copy, in_flight, counts = ToCluster._copy, set(), []
+
+        async def counted(route, change, advance):
+            if change.path == "large":
+                in_flight.add(route.prefix)
+                counts.append(len(in_flight))
+                await self.cluster.sleep(1)
+                in_flight.remove(route.prefix)
+            return await copy(route, change, advance)
+
+        self.patch(ToCluster, "_copy", counted)
+        for folder in ("a/", "b/", "c/"):
+            self.put("large", folder=folder, content=bytes(SMALL + 1))
+        self.patch(transfers, "AT_ONCE", 2)
+        self.round()
+        self.assertEqual(max(counts), 2)
 
     def test_other_target(self):
         """A target that the mirror has not left like this gets all buckets, although none has changed."""
