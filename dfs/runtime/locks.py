@@ -8,12 +8,20 @@ in a callback, and the rest wait for ever.  Here a release that happens inside a
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Any
 
-from twisted.internet.defer import DeferredLock, DeferredSemaphore  # noqa: TID251
+from twisted.internet.defer import Deferred, DeferredLock, DeferredSemaphore, succeed  # noqa: TID251
 
 
 class _Releases:
     _due = 0
+    release: Callable[[], None]
+
+    def __aexit__(self, kind: type[BaseException] | None, *_: object) -> Deferred[Any]:
+        """A holder that is collected as garbage, as in a killed simulated process, must not run those that wait."""
+        if kind is not GeneratorExit:
+            self.release()
+        return succeed(False)
 
     def _in_turn(self, release: Callable[[], None]) -> None:
         self._due += 1

@@ -14,6 +14,7 @@ from contextlib import suppress
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from dfs.runtime.capacity import memory_share
+from dfs.runtime.ticker import until_next
 
 MALLOC = {
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
@@ -62,7 +63,7 @@ def release_when_idle(
     def look(before: float) -> None:
         if (now := cpu_seconds()) - before < IDLE * LOOK_EVERY:
             release()
-        clock.callLater(LOOK_EVERY, look, now)
+        clock.callLater(until_next(clock.seconds(), LOOK_EVERY), look, now)
 
     clock.callLater(LOOK_EVERY, look, cpu_seconds())
 

@@ -6,10 +6,12 @@ clock set, logs what its body raises and goes on, and tells the body how
 many ticks went by: after a stall of the process several are due at once and come as one call.
 
 A tick that finds nothing to do is what a process at rest is made of, so the loop's interval may grow for a while.
+Waking costs more than most bodies do, so whatever is periodic falls due at whole seconds of the clock, and together.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
@@ -21,6 +23,11 @@ _log = Logger()
 
 ROUNDING = 1e-6
 """Of an interval."""
+
+
+def until_next(now: float, interval: float) -> float:
+    """Seconds to the next whole multiple of the interval, at which the other timers of the process are due too."""
+    return (int(now / interval + ROUNDING) + 1) * interval - now
 
 
 class Ticker:
@@ -55,11 +62,15 @@ class Ticker:
         return self._loop.running
 
     def start(self, now: bool = False) -> None:
-        """The first call comes after one interval, or within this call with ``now``.  Fine when running."""
+        """The first call comes after one interval, or within this call with ``now``.  Fine when running.
+
+        An interval of whole seconds counts from the last whole second of the clock."""
         if not self.running:
-            self._rest = self._set_for = 1
-            self._began, self._done = self._clock.seconds(), -1 if now else 0
-            self._ended = self._loop.start(self.interval, now=False).addErrback(self._loop_failed)
+            began = self._clock.seconds()
+            self._began = math.floor(began) if self.interval % 1 == 0 else began
+            self._done = -1 if now else 0
+            self._rest = 1
+            self._ended = self._loop.start(self._until_next(), now=False).addErrback(self._loop_failed)
             self._count()
 
     def stop(self) -> None:

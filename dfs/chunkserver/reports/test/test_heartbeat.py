@@ -229,6 +229,7 @@ class MembersTests(SynchronousTestCase):
         def early() -> tuple[int, int]:
             del second.heard[:]
             self.cluster.world.run_until(lambda: bool(beats_of(second)))  # so that the next in turn are a while off
+            self.cluster.world.run(0.1)  # the beat to the first left at the same moment
             del first.heard[:], second.heard[:]
             reporting.kick()
             self.cluster.world.run(0.5)
