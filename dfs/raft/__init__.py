@@ -6,6 +6,7 @@
     node.py                RaftNode: one member, started and stopped; config.py: its settings; errors.py
     startup.py             opening a member's folder and state machine
     run_loop.py            turns what the core decides into writes, messages and answers
+    quiescence.py          idle members of one process stop their ticks
     waiters.py             who waits for proposals, reads, changes and transfers
     leadership.py          who is told that this member leads
     apply.py               committed entries go to the state machine

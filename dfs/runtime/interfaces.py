@@ -56,7 +56,7 @@ UNBOUNDED = 1 << 20
 """File descriptors where nobody counts them."""
 
 
-Neighbours = dict[tuple[bytes, str], Callable[[], tuple[str | None, int]]]
+Neighbours = dict[tuple[bytes, str], Any]
 
 
 @frozen
@@ -73,8 +73,8 @@ class Runtime:
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
-    :ivar neighbours: the Raft members that run in this process, by cluster id and name.  Each tells the leader that it
-        follows, and the term.
+    :ivar neighbours: the Raft members that run in this process, by cluster id and name, each as a
+        :class:`dfs.raft.quiescence.Neighbour`.
     :ivar chunk_servers: those that run in this process, by cluster id and name, each as a
         :class:`dfs.protocol.interfaces.INeighbour`.
     """
