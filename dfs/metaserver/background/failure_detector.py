@@ -15,6 +15,7 @@ from dfs.protocol.values import NodeState
 _log = Logger()
 
 INTERVAL = 0.5
+IDLE_INTERVAL = 1.0  # of an idle leader, while no node can become suspect in between
 
 
 async def round(leader: Leader) -> bool:
@@ -35,5 +36,13 @@ async def round(leader: Leader) -> bool:
             liveness.known(number, True, services.seconds())
             leader.node_changed(number)
     finally:
-        liveness.next_look(services.seconds() + INTERVAL)
+        _plan_next_look(leader)
     return False
+
+
+def _plan_next_look(leader: Leader) -> None:
+    now = leader.services.seconds()
+    may_sleep = leader.pace.is_slow and not leader.liveness.may_become_suspect(now + IDLE_INTERVAL)
+    interval = IDLE_INTERVAL if may_sleep else INTERVAL
+    leader.periodic["failure detector"].slow_down(interval)
+    leader.liveness.next_look(now + interval)

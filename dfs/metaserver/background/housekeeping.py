@@ -19,7 +19,6 @@ from dfs.protocol.messages import Done, RecordSpace
 from dfs.protocol.messages.space import SPARED_MS
 
 MAX_EXPIRED = 100  # uploads in one round
-MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
 JUST_WRITTEN_MS = 5_000
 
@@ -81,7 +80,7 @@ async def purge_trash(leader: Leader) -> bool:
     keep_ms = int(services.config.keep_deleted * 1000)
     if head.keep_ms != keep_ms:
         await services.database.propose(SetTrashTime(keep_ms), Changed)
-    lists = await services.database.look(queries.ended_lists, MAX_LISTS)
+    lists = await leader.ended_lists.look()
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
     limit = trash.limit(leader, head)
@@ -111,6 +110,15 @@ async def watch_disk_space(leader: Leader) -> bool:
     if space.is_read_only and not space.is_exhausted():
         await set_clock(leader)
         space.allow_changes()
+    return False
+
+
+async def set_pace(leader: Leader) -> bool:
+    """Slow the other jobs down while they have no work, and speed them up when they have found some."""
+    if leader.has_work():
+        leader.pace.note_activity()
+    else:
+        leader.pace.slow_down_if_idle()
     return False
 
 

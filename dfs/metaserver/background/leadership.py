@@ -90,7 +90,11 @@ JOBS: dict[str, tuple[float, Round]] = {
     "feature level": (1.0, housekeeping.agree_on_level),
     "state check": (5.0, lambda leader: leader.state_check.compare()),
     "disk space": (disk_space.INTERVAL, housekeeping.watch_disk_space),
+    "pace": (1.0, housekeeping.set_pace),
 }
+
+WATCHING = ("failure detector", "disk space", "pace")
+"""The jobs that notice what no command or request tells.  The pace does not slow them down."""
 
 
 class Leadership:
@@ -106,6 +110,7 @@ class Leadership:
             name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
             for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
         }
+        self.leader.pace.jobs = [job for name, job in self.leader.periodic.items() if name not in WATCHING]
         self._loading: Deferred[None] | None = None
 
     def start(self) -> None:
@@ -117,6 +122,7 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
+        self.leader.pace.jobs = ()  # the database keeps the pace, and must not keep the leader
         kinds = *feed_readers.KINDS, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
         for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own

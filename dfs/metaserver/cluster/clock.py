@@ -115,8 +115,7 @@ class Timekeeper:
     async def follow(self) -> None:
         """A follower asks its leader for the time, unless it has done so lately."""
         raft = self._raft()
-        is_fresh = raft.term == self._told_term and self._seconds() - self._told_at < ASK_AGAIN
-        if is_fresh or raft.leader is None or raft.leader == raft.node:
+        if raft.leader is None or not self._should_ask(raft):
             return
         with suppress(DFSError, CancelledError):  # its own count serves until the next try
             page = await self._peers.ask(raft.leader, ListNodes(0, 1), NodePage)
@@ -124,9 +123,13 @@ class Timekeeper:
                 self._told_term, self._told_at = raft.term, self._seconds()
                 self._clock.told(page.cluster_time_ms, raft.term, self._told_at)
 
+    def _should_ask(self, raft: RaftStatus) -> bool:
+        is_fresh = raft.term == self._told_term and self._seconds() - self._told_at < ASK_AGAIN
+        return not is_fresh and raft.leader not in (None, raft.node)
+
     def _tick(self, _ticks: int) -> None:
         raft = self._raft()
         self.now_ms()
         self._clock.tick(self._seconds(), raft.leader is not None and not (raft.leader == raft.node and self.is_held()))
-        if self._asking is None or self._asking.called:
+        if self._should_ask(raft) and (self._asking is None or self._asking.called):
             self._asking = Deferred.fromCoroutine(self.follow())

@@ -11,6 +11,8 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
 from dfs.protocol.messages import Checkpoints, GetCheckpoints, ProblemKind
 
+MAX_SKIPPED = 5  # comparisons in a row, while nothing is applied to tables that were found equal
+
 
 class StateCheck:
     """
@@ -24,9 +26,18 @@ class StateCheck:
     ) -> None:
         self._node, self._machine, self._database = node, machine, database
         self._peers, self._members, self._alarms = peers, members, alarms
+        self._equal_at = -1  # the last applied entry when all members were found equal
+        self._skipped = 0
 
     async def compare(self) -> bool:
         """Raise an alarm where the tables differ; end it once all members are seen to be equal."""
+        applied = self._database.applied
+        if applied == self._equal_at and self._skipped < MAX_SKIPPED:
+            self._skipped += 1
+            return False
+
+        self._equal_at = -1
+        self._skipped = 0
         seen = {self._node: await self._database.look(self._own)}
         answers = await self._peers.ask_all(GetCheckpoints(), Checkpoints)
         for member, answer in answers.items():
@@ -36,6 +47,8 @@ class StateCheck:
             self._alarms.set(ProblemKind.METADATA_DIFFERS, "", difference.sentence(), critical=True)
         elif set(compared) >= set(self._members):
             self._alarms.clear(ProblemKind.METADATA_DIFFERS)
+            if all(applied in hashes for hashes in seen.values()):
+                self._equal_at = applied
         return False
 
     def _own(self, _store: IKeyValueStore) -> dict[int, bytes]:

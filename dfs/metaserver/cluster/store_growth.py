@@ -68,6 +68,7 @@ class StoreGrowth:
         self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "store growth")
         self.has_turn = self._is_working = False
         self._rest = 0  # ticks
+        self._small_at = -1  # the last applied entry when the tables were found small enough
 
     def start(self, lane: ILane, machine: MetadataMachine) -> None:
         """:param lane: that of the tables."""
@@ -87,12 +88,15 @@ class StoreGrowth:
             self.has_turn = False
             self._alarms.clear(ProblemKind.METADATA_STORE, self._config.node)
             self.stop()
-        elif not self._rest:
+        elif not self._rest and self._machine.head.index != self._small_at:
             self._is_working = True
             when(Deferred.fromCoroutine(self._work()), lambda _: None, self._failed)
 
     async def _work(self) -> None:
+        index = self._machine.head.index
         count = await self._lane.run(lambda: self._machine.store.count())
+        if count <= self._config.convert_above:
+            self._small_at = index
         try:
             if count > self._config.convert_above and (self.has_turn or await self._take_turn()):
                 while self._ticker.running and await self._lane.run(self._step):

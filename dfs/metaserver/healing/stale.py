@@ -90,6 +90,10 @@ class StaleReplicas:
             waiting[stale] = None
             self._count += 1
 
+    def busy(self) -> int:
+        """Replicas that are being removed or known to wait."""
+        return self._count + len(self._ordered)
+
     def request(self, may_delete: Callable[[int], bool]) -> tuple[Stale, ...]:
         """What to look at now: of nodes to which orders may go; the others wait, and cost one look a node."""
         room = min(PAGE, MAX_ORDERED - len(self._ordered))

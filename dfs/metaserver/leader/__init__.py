@@ -18,4 +18,5 @@
     activity.py       what healing did, for the log of events
     read_only.py      what differs under `dfs serve --read-only`
     periodic.py       how a periodic job runs
+    pace.py           the jobs slow down while the leader is idle
 """

@@ -136,6 +136,10 @@ class CensusTaker:
                 return
             await deferLater(self._services.runtime.reactor, POLL)
 
+    @property
+    def is_running(self) -> bool:
+        return self._running is not None
+
     def is_older_than(self, moment: float) -> bool:
         """Whether the latest count has ended, and began before that."""
         return self._running is None and self._finished is not None and self._finished.began < moment

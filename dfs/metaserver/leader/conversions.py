@@ -230,6 +230,11 @@ class Conversions:
         exposed = sum(map(known.__getitem__, self.exposed & known.keys()))
         return max(waiting, marked_bytes if self.is_crowded else 0), exposed
 
+    def is_under_way(self) -> bool:
+        """Whether files are being read or converted, or wait for that."""
+        has_files = self.review or self.walk or self.new_files or self.moved or self.converted
+        return bool(has_files or self.waiting or self.doubtful or self.urgent or self.running)
+
     @property
     def is_crowded(self) -> bool:
         """Whether so many chunks wait that the review reads no further files for now."""

@@ -43,12 +43,13 @@ from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.metaserver.leader.jobs import Jobs, first_job
 from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
+from dfs.metaserver.leader.pace import Pace
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, subscriptions, walks
+from dfs.metaserver.tables import conversions, expiry, import_notes, queries, schema, walks
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
@@ -65,6 +66,7 @@ from dfs.runtime.rest import Rest
 _log = Logger()
 
 MOST_DOUBLINGS = 4  # of the time until a node that came back counts as settled
+MAX_LISTS = 64  # lists of extents that are taken apart in one round
 
 
 class PresentHead:
@@ -94,6 +96,7 @@ class Leader:
     :ivar most_files: with and without a name, while the tables have no room to grow.
     :ivar agenda: when which top folder needs upkeep.
     :ivar periodic: its periodic jobs by name.
+    :ivar pace: slows them down while it is idle.
     """
 
     def __init__(self, services: Services, term: int) -> None:
@@ -135,8 +138,9 @@ class Leader:
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
         self.agenda = Agenda(services)
         self.next_name_ms = Cached(services.database, expiry.next_name_ms)
-        self.feed_progress = Cached(services.database, subscriptions.progress)
+        self.feed_progress = Cached(services.database, services.machine.feed_progress)
         self.trash_cut = Cached(services.database, schema.TRASH_CUT.get)
+        self.ended_lists = Cached(services.database, lambda store: queries.ended_lists(store, MAX_LISTS))
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
         self.care = Cached(services.database, eventlog.care)
@@ -147,6 +151,8 @@ class Leader:
         services.clock.is_held = lambda: space.is_read_only  # it outlives the leader, so it must not hold `self`
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
+        self.pace = Pace(services.seconds)
+        database.on_proposal = self.pace.note_activity
         self._states: dict[int, NodeState] = {}
         self._policies: tuple[int, list[FolderPolicy]] | None = None  # as of which change of a policy
 
@@ -183,6 +189,7 @@ class Leader:
 
     def wake(self, job: str) -> None:
         """Something is due for this periodic job: its next round begins at once."""
+        self.pace.note_activity()
         self.periodic[job].wake()
 
     async def run(self, job: str) -> None:
@@ -190,6 +197,13 @@ class Leader:
         self.check()  # the round of a former leader would leave alarms that nothing ends
         await self.periodic[job].run()
         self.check()
+
+    def has_work(self) -> bool:
+        """Whether a job is in the middle of something, and needs its next round soon."""
+        is_healing = self.copies.is_busy() or self.copies.is_looking() or self.is_anyone_silent()
+        is_removing = self.garbage.busy() or self.trims.unfinished() or self.stale.busy()
+        is_reading = self.census.is_running or self.conversions.is_under_way()
+        return bool(is_healing or is_removing or is_reading or len(self.jobs) or self.services.descent.parted)
 
     # ---- chunk servers
 
@@ -316,6 +330,7 @@ class Leader:
         for each in (number, *self.services.roster.neighbours(number)):  # whose place it may have changed
             self.copies.node(self.view(each))
         if state is not former:
+            self.pace.note_activity()
             self.conversions.nodes_changed()
         if former is not None and state is not former:
             _log.info("{node} is now {state}", node=entry.record.name, state=state.name.lower())

@@ -134,6 +134,10 @@ class Liveness:
         """When the next look is due."""
         self._next_look = when
 
+    def may_become_suspect(self, by: float) -> bool:
+        """Whether a node that is not dead will be suspect at that time, unless it is heard before."""
+        return any(not node.dead and by - node.heard >= self._suspect_after for node in self._nodes.values())
+
     def newly_dead(self, now: float) -> tuple[int, ...]:
         """Nodes to propose NodeDied for, by number; named again until :meth:`known` says that it is recorded."""
         return tuple(

@@ -10,13 +10,13 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.interfaces import IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from dfs.protocol.errors import DFSError
 from dfs.raft.errors import RaftError
 from dfs.runtime.locks import Lock
-from dfs.runtime.ticker import ROUNDING
+from dfs.runtime.ticker import until_next
 
 _log = Logger()
 
@@ -31,11 +31,12 @@ class Periodic:
     ) -> None:
         self.name = name
         self._clock = clock
-        self._interval = interval
+        self._usual_interval = self._interval = interval
         self._round = round
         self._turn = Lock()
         self._loop: Deferred[None] | None = None
         self._pause: Deferred[None] | None = None
+        self._timer: IDelayedCall | None = None  # of the pause
         self._is_woken = False
         self._running = False
 
@@ -57,13 +58,23 @@ class Periodic:
         if pause is not None:
             pause.callback(None)
 
+    def slow_down(self, interval: float) -> None:
+        """From the next round on, leave at least so many seconds between rounds."""
+        self._interval = max(self._usual_interval, interval)
+
+    def speed_up(self) -> None:
+        """Return to the usual interval, also for the present pause."""
+        if self._interval == self._usual_interval:
+            return
+        self._interval = self._usual_interval
+        timer = self._timer
+        if timer is not None and timer.active():
+            timer.reset(max(0.0, min(self._pause_length(), timer.getTime() - self._clock.seconds())))
+
     async def run(self) -> bool:
         """Run one round, after any round in progress.  Raises what the round raises."""
-        await self._turn.acquire()
-        try:
+        async with self._turn:
             return await self._round()
-        finally:
-            self._turn.release()
 
     async def _run(self) -> None:
         while self._running:
@@ -82,18 +93,15 @@ class Periodic:
                 await self._wait(0.0 if more or self._is_woken else self._pause_length())
 
     def _pause_length(self) -> float:
-        """Up to the next whole multiple of the interval by the clock: so jobs are due together, and a leader at rest
-        wakes a few times a second and not once for each job."""
-        now = self._clock.seconds()
-        return (int(now / self._interval + ROUNDING) + 1) * self._interval - now
+        return until_next(self._clock.seconds(), self._interval)
 
     async def _wait(self, seconds: float) -> None:
         self._pause = pause = Deferred[None]()
-        timer = self._clock.callLater(seconds, pause.callback, None)
+        self._timer = timer = self._clock.callLater(seconds, pause.callback, None)
         try:
             await pause
         finally:
-            self._pause = None
+            self._pause = self._timer = None
             if timer.active():
                 timer.cancel()
 

@@ -91,6 +91,7 @@ async def _is_returning(leader: Leader) -> bool:
     Whether space is about to be freed, as it is right after a file has ended.  A disk that has not reported yet may
     have room.
     """
+    leader.pace.note_activity()  # the jobs that give space back may have work now
     await leader.run("table changes")
     ended_lists = await leader.services.database.look(queries.ended_lists, 1)
     if leader.is_freeing_space() or ended_lists:

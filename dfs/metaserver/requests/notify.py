@@ -61,7 +61,8 @@ class NotifyRequests:
         self._services, self._leading = services, leading
         self._sender = _Sender(m.PollNotifications("", 0, ()), EVENTS_LEVEL, float("-inf"))
         self._test = self._tested = 0
-        self._progress = Cached(services.database, subscriptions.progress)
+        self._progress = Cached(services.database, services.machine.feed_progress)
+        self._targets = Cached(services.database, schema.NOTIFY_TARGETS.get)
 
     async def change(self, peer: PeerInfo, request: m.ChangeNotifyTarget) -> m.Done:
         """A command runs on the gateway's machine, so being an admin of the files is not enough to add one."""
@@ -115,7 +116,7 @@ class NotifyRequests:
 
     async def _notifications(self, peer: PeerInfo) -> m.Notifications:
         """An older peer gets only the kinds that it knows.  It would take others for webhooks, and post problems."""
-        stored = await self._services.database.look(schema.NOTIFY_TARGETS.get) or NotifyRecord()
+        stored = await self._targets.look() or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
         deliveries = tuple(m.Delivery(each, self._sender.failure(each)) for each in targets)

@@ -116,16 +116,16 @@ class StatusRequests:
     def _tick(self, _ticks: int) -> None:
         leader = self._leader()
         self._debt = leader.copies.debt() if leader is not None else NO_DEBT
-        self._tell_unserved()
-        self._tell_unled()
-        self._tell_stopped()
+        raft = self._raft()
+        self._tell_unserved(raft)
+        self._tell_unled(raft)
+        self._tell_stopped(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
 
-    def _tell_unserved(self) -> None:
+    def _tell_unserved(self, raft: RaftStatus) -> None:
         """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
-        raft = self._raft()
         now = {
             each.name: f"{each.name} is behind, and sending it a snapshot keeps failing: {each.trouble}"
             for each in raft.progress
@@ -139,9 +139,9 @@ class StatusRequests:
             )
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
-    def _tell_unled(self) -> None:
+    def _tell_unled(self, raft: RaftStatus) -> None:
         """An election takes a moment; what takes longer needs an operator, who may see this server alone."""
-        raft, now = self._raft(), self._services.seconds()
+        now = self._services.seconds()
         if raft.leader is not None or self._led_at is None:
             self._led_at = now
             self._services.alarms.clear(ProblemKind.NO_LEADER, raft.node)
@@ -155,15 +155,14 @@ class StatusRequests:
 
     async def report_stop(self, peer: PeerInfo, report: ReportStop) -> Done:
         self._stopped[peer.name] = report.sentence
-        self._tell_stopped()
+        self._tell_stopped(self._raft())
         return Done()
 
     def member_connected(self, name: str) -> None:
         self._stopped.pop(name, None)
 
-    def _tell_stopped(self) -> None:
+    def _tell_stopped(self, raft: RaftStatus) -> None:
         """A member that stopped on an error is an alarm until it runs again or is removed."""
-        raft = self._raft()
         self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
         self._services.alarms.replace(ProblemKind.MEMBER, self._stopped)
 

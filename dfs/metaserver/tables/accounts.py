@@ -22,7 +22,11 @@ ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.let
 
 @frozen(eq=False)
 class Accounts:
-    """An immutable view of all accounts, which any thread may read.  The state machine replaces it after a change."""
+    """An immutable view of all accounts, which any thread may read.  The state machine replaces it after a change.
+
+    :ivar sealed_by: the numbers of the cluster keys that are needed to open the users' keys.
+    :ivar first_expiry_ms: the wall time at which the first of the users' keys ends; 0 if none does.
+    """
 
     protected: bool
     revoked: tuple[int, ...]
@@ -34,6 +38,16 @@ class Accounts:
     groups: Mapping[str, Group] = field(factory=dict)
     _users: dict[str, Principal] = field(factory=dict, init=False)
     _holders: dict[int, Principal] = field(factory=dict, init=False)
+    sealed_by: frozenset[int] = field(init=False)
+    first_expiry_ms: int = field(init=False)
+
+    @sealed_by.default
+    def _find_seals(self) -> frozenset[int]:
+        return frozenset(key.sealed_by for _, key in self.by_key.values())
+
+    @first_expiry_ms.default
+    def _find_first_expiry(self) -> int:
+        return min((key.info.expires_ms for _, key in self.by_key.values() if key.info.expires_ms), default=0)
 
     def groups_of(self, name: str) -> list[Group]:
         return [group for group in self.groups.values() if name in group.members]
@@ -76,11 +90,6 @@ class Accounts:
     def providers(self) -> dict[str, tuple[Provider, KeyRecord]]:
         """The identity providers by name, each with its key."""
         return {each.provider.name: (each.provider, each.keys[0]) for each in self.by_name.values() if each.provider}
-
-    @property
-    def sealed_by(self) -> set[int]:
-        """The numbers of the cluster keys that are needed to open the users' keys."""
-        return {key.sealed_by for _, key in self.by_key.values()}
 
 
 def read_accounts(store: IKeyValueStore) -> Accounts:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.touched import TouchedFolders
 from dfs.protocol.messages.events import MAX_SUBSCRIBED, Subscriptions
 
 
@@ -26,13 +28,42 @@ def of_folder(store: IKeyValueStore, folder: str) -> Subscriptions:
     return schema.SUBSCRIPTIONS.get(store, folder) or Subscriptions()
 
 
-def progress(store: IKeyValueStore) -> list[Progress]:
-    """That of every target in every folder whose rules name it."""
+class KnownProgress:
+    """The progress in all folders, of which only those are read again that have changed.
+
+    It is no part of the replicated state.  Only the tables' thread uses it.
+    """
+
+    def __init__(self) -> None:
+        self._touched = TouchedFolders((schema.SUBSCRIPTIONS, schema.FEED))
+        self._by_folder: dict[str, list[Progress]] = {}
+
+    def note(self, keys: Iterable[bytes]) -> None:
+        """A batch has changed these keys."""
+        self._touched.note(keys)
+
+    def read(self, store: IKeyValueStore) -> list[Progress]:
+        """That of every target in every folder whose rules name it."""
+        touched = self._touched.take()
+        if touched is None or len(touched) > MAX_SUBSCRIBED:
+            self._by_folder = {}
+            records = list(schema.SUBSCRIPTIONS.page(store, MAX_SUBSCRIBED))
+        else:
+            records = [(folder, of_folder(store, folder)) for folder in sorted(touched)]
+
+        for folder, record in records:
+            if record.positions:
+                self._by_folder[folder] = _progress(store, folder, record)
+            else:
+                self._by_folder.pop(folder, None)
+        return [each for folder in sorted(self._by_folder) for each in self._by_folder[folder]]
+
+
+def _progress(store: IKeyValueStore, folder: str, record: Subscriptions) -> list[Progress]:
     found = []
-    for folder, record in schema.SUBSCRIPTIONS.page(store, MAX_SUBSCRIBED):
-        for position in record.positions:
-            rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, position.stamp + 1))
-            stamps = [each.until for each in record.rules if each.until and each.rule.target == position.target]
-            stamps += [change.stamp for _, change in rows]
-            found.append(Progress(folder, position.target, min(stamps, default=None), position.missed_ms))
+    for position in record.positions:
+        rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, position.stamp + 1))
+        stamps = [each.until for each in record.rules if each.until and each.rule.target == position.target]
+        stamps += [change.stamp for _, change in rows]
+        found.append(Progress(folder, position.target, min(stamps, default=None), position.missed_ms))
     return found

@@ -1,15 +1,17 @@
-"""The top folders whose due times may have changed, for the leader's agenda (dfs.metaserver.leader.agenda)."""
+"""The top folders whose rows have changed, so that the leader reads only those again."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.folders import top_folder
 
 MAX_TOUCHED = 20_000
 
-_TABLES = (
+OF_DUE_TIMES = (
     schema.FOLDERS,  # also with each row of the feed, which it counts
     schema.IN_WINDOW,
     schema.REMOVALS,
@@ -17,17 +19,19 @@ _TABLES = (
     schema.EXPIRY,
     schema.OPEN_MULTIPARTS,
 )
-"""A folder's due times follow from its rows in these.  Each key begins with the folder, or with a name in it."""
-_LETTERS = frozenset(table.letter[0] for table in _TABLES)
+"""A folder's due times follow from its rows in these (dfs.metaserver.leader.agenda)."""
 
 
 class TouchedFolders:
     """No part of the replicated state.  Only the tables' thread uses it.
 
     It notes nothing before the first :meth:`take`, nor after an overflow.  So it costs a follower nothing.
+
+    :param tables: those that count.  Each of their keys begins with the folder, or with a name in it.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, tables: Iterable[Table[Any]]) -> None:
+        self._letters = frozenset(table.letter[0] for table in tables)
         self._folders: set[str] | None = None
 
     def note(self, keys: Iterable[bytes]) -> None:
@@ -35,7 +39,7 @@ class TouchedFolders:
         if self._folders is None:
             return
         for key in keys:
-            if key[0] in _LETTERS:
+            if key[0] in self._letters:
                 self._folders.add(top_folder(key[1:].partition(b"\0")[0].decode()))
         if len(self._folders) > MAX_TOUCHED:
             self._folders = None

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from dfs.metaserver.leader import agenda
+from twisted.internet.defer import Deferred
+
+from dfs.metaserver.leader import agenda, pace
 from dfs.metaserver.tables import schema, touched
 from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
@@ -38,6 +40,41 @@ class AgendaTests(WalkCase):
             self.set_history(folder, window_ms=10**9, feed=True)
             self.do(m.SetExpiry, folder, m.Expiry((m.ExpiryRule(folder, 10**10, uploads_after_ms=1000),)), None)
         self.assertLess(self.rows_of_a_busy_while(), without + FOLDERS)
+
+    def test_idle_subscriptions_are_not_read(self):
+        """After a change, the progress of notifications is read only for the folder that has changed."""
+        services = self.leader.services
+
+        def wait(coroutine):
+            return self.cluster.world.run_until(Deferred.fromCoroutine(coroutine))
+
+        def do(kind, *fields):
+            wait(services.database.propose(kind(self.cluster.operation(), *fields), m.Done))
+
+        def backlog():
+            return tuple(each.folder for each in wait(self.leader.feed_progress.look()) if each.waiting)
+
+        do(m.ChangeNotifyTarget, m.NotifyTarget("http://target/", name="target"), False)
+        for number in range(FOLDERS):
+            self.fill(f"f-{number}/file")
+            do(m.SetEventRules, f"f-{number}/", (m.EventRule("target", ("s3:ObjectCreated:*",)),))
+
+        self.assertEqual(backlog(), ())
+        self.rows.clear()
+        self.fill("f-3/new")
+        self.assertEqual(backlog(), ("f-3/",))
+        self.assertLess(self.read((schema.SUBSCRIPTIONS,)), FOLDERS / 2)
+        do(m.SetEventRules, "f-3/", ())
+        self.assertEqual(backlog(), ())
+
+    def test_idle_leader_follows_a_command(self):
+        """Its jobs have slowed down, and the first command brings back their usual intervals."""
+        self.run_for(3 * pace.IDLE_AFTER)
+        for name in "abc":
+            self.fill(name)
+            self.run_for(0.3)
+            self.assertEqual(self.leader.followed, self.leader.services.database.applied)
+            self.run_for(3 * pace.IDLE_AFTER)
 
     def test_new_policy_is_seen_at_once(self):
         for word in ("2", "3"):
