@@ -13,7 +13,6 @@ from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from dfs.client.admin.monitor import Monitor
@@ -29,8 +28,10 @@ from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
 from dfs.runtime.address import Address
 from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
+from dfs.runtime.ticker import Ticker
 
 INTERVAL = 1.0
+REPEAT_AFTER = 3.5  # seconds after which a report is sent although it has no news; the leader misses it after 10
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
 SPACE_WAIT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
 FAREWELL = 1.0  # seconds that a stop waits for the leader
@@ -46,8 +47,9 @@ class Reporter:
         self.name = self._url = self._local_url = ""
         self._reporting: Deferred[None] | None = None
         self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
-        self._loop = LoopingCall(self._tick)
-        self._loop.clock = services.runtime.reactor
+        self._ticker = Ticker(services.runtime.reactor, INTERVAL, self._tick, "metrics")
+        self._delivered: ReportGateway | None = None  # the last one that the leader has, without its uptime
+        self._delivered_at = 0.0
         self._proxies = UnknownProxies(services.runtime.reactor.seconds)
         self._waits = UploadWaits(services.runtime.reactor.seconds, services.ledger)
         services.observers += [self._count, self._proxies.observe]
@@ -62,13 +64,11 @@ class Reporter:
         if config.advertise and config.listen:
             host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(addresses[0].host, addresses[0].host)
             self._local_url = config.external_url or f"http://{Address(host, addresses[0].port)}"
-        running = self._loop.start(INTERVAL, now=False)
-        _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
+        self._ticker.start()
 
     async def stop(self) -> None:
         """Tell the leader that this gateway ends on purpose, if it can be reached."""
-        if self._loop.running:
-            self._loop.stop()
+        self._ticker.stop()
         if self._reporting is not None:
             self._reporting.cancel()
             with suppress(DFSError):
@@ -85,13 +85,13 @@ class Reporter:
         if exchange.operation == "GetObject" and not code:
             self._first_byte.add(exchange.first_byte)
 
-    def _tick(self) -> Deferred[None]:
-        self._reporting = Deferred.fromCoroutine(self._report())
-        return self._reporting
+    def _tick(self, _ticks: int) -> None:
+        if self._reporting is None or self._reporting.called:
+            reporting = Deferred.fromCoroutine(self._report())
+            self._reporting = reporting.addErrback(lambda failure: _log.failure("a report of metrics failed", failure))
 
     async def _report(self, stopping: bool = False) -> None:
         with suppress(DFSError, CancelledError):  # the counters go on, and the next report has them
-            monitor = (await self._services.client()).monitor
             metrics = evolve(
                 self._counters.metrics(self._received, self._sent),
                 in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
@@ -108,7 +108,15 @@ class Reporter:
                 self._proxies.recent(),
                 self._waits.sample(),
             )
+            news = evolve(report, metrics=evolve(metrics, uptime_ms=0))
+            now = self._services.runtime.reactor.seconds()
+            if news == self._delivered and now - self._delivered_at < REPEAT_AFTER:
+                return
+
+            monitor = (await self._services.client()).monitor
             await monitor.report(report)
+            self._delivered = news
+            self._delivered_at = now
             if not stopping:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
 

@@ -26,6 +26,7 @@ from dfs.gateway.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
 from dfs.runtime.errors import SettingError
+from dfs.runtime.ticker import until_next
 
 INTERVAL = 2.0
 WAIT = 5.0
@@ -105,7 +106,7 @@ class Notifier:
                     raise
                 except Exception:  # noqa: BLE001 - one bad round must not end all notifications
                     _log.failure("looking for problems failed")
-                await pause(self._reactor, INTERVAL)
+                await pause(self._reactor, until_next(self._reactor.seconds(), INTERVAL))
 
     async def _round(self) -> None:
         try:
