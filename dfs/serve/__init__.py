@@ -6,6 +6,7 @@ frozen values; the other modules observe those values, and act on the result.
 ::
 
     service           the loops of the running process
+    idle              what they check instead while nothing changes
     outage            what it logs while there is no leader
 
     The disks

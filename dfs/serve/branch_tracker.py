@@ -57,6 +57,10 @@ class BranchTracker:
         served = self._served
         return served if served is not None and epoch_of(served.term) == self._machine.config.epoch else None
 
+    def note_leader(self) -> None:
+        """The leader of the latest round has answered again."""
+        self._led_at = self._now()
+
     def lose_leader(self) -> None:
         self._served = None
 

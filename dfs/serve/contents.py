@@ -36,6 +36,9 @@ T = TypeVar("T")
 RECOVER_FILE = "recover.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 
+LOOKED_AT = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
+"""The entries of a disk that :func:`look` reads.  What it reads in the two folders is replaced as a whole."""
+
 
 @frozen
 class FolderContents:
@@ -85,6 +88,11 @@ class FolderContents:
     @property
     def is_empty(self) -> bool:
         return self.record is None and not self.problem
+
+    def is_like(self, other: FolderContents) -> bool:
+        """Whether both say the same, apart from the exact free space."""
+        is_same_place = (self.inode, self.file_system, self.is_full) == (other.inode, other.file_system, other.is_full)
+        return is_same_place and evolve(self, folder=other.folder, space=other.space) == other
 
 
 def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:

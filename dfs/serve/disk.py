@@ -26,11 +26,12 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import record as records
-from dfs.serve.contents import SET_ASIDE, FolderContents, look
+from dfs.serve.contents import LOOKED_AT, SET_ASIDE, FolderContents, look
 from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
 LOOK_INTERVAL = 1.0
+EARLY = 0.1  # seconds by which a check may come too soon, or every other poll would just miss it
 HANGS_AFTER = 10.0  # seconds without an answer
 IN_USE = "is in use by another `dfs serve`"
 LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
@@ -55,6 +56,7 @@ def _length_of(files: IDisk, path: str) -> int:
 
 class Disk:
     """:ivar contents: the latest look, None before the first.
+    :ivar changes: counts the looks that found something new.
     :ivar record: what the disk should say, None while it is not in use.
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar mended: the damaged files that were last written anew.
@@ -77,6 +79,7 @@ class Disk:
         self._system = system
         self._keys = keys
         self.contents: FolderContents | None = None
+        self.changes = 0
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
         self.failure = ""
@@ -94,6 +97,8 @@ class Disk:
         self._inode: tuple[int, int] | None = None
         self._busy_since: float | None = None
         self._next_look = 0.0
+        self._next_check = 0.0
+        self._fingerprint: object = None  # taken before a look
         self._last_seen = 0.0
 
     @property
@@ -171,6 +176,26 @@ class Disk:
             polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged))
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
+    def poll_for_changes(self) -> None:
+        """Stands in for :meth:`poll` while nothing is to be written: it looks only at a folder that has changed."""
+        now = self._runtime.reactor.seconds()
+        if self._busy_since is None and now >= self._next_check:
+            self._busy_since = now
+            self._next_check = now + LOOK_INTERVAL - EARLY
+            checking = Deferred.fromCoroutine(self._check())
+            checking.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
+
+    async def _check(self) -> None:
+        fingerprint = await self.lane.run(self._system.fingerprint, self.path, LOOKED_AT)
+        if fingerprint is None or fingerprint != self._fingerprint:
+            await self._poll(is_unsaved=False)
+            self._fingerprint = fingerprint
+            return
+
+        self._busy_since = None
+        if self.is_present:
+            self._last_seen = self._runtime.reactor.seconds()
+
     async def _poll(self, is_unsaved: bool) -> None:
         record = self.record
         secrets = self._secrets() if is_unsaved else {}
@@ -183,6 +208,8 @@ class Disk:
             seen = await self.lane.run(look, self._system, self.path, self._runtime, self._keys)
             await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
             self.contents = seen
+            if before is None or not seen.is_like(before):
+                self.changes += 1
         finally:
             self._busy_since = None
             self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL

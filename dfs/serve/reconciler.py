@@ -41,6 +41,7 @@ from dfs.serve.stopwatches import Stopwatches
 
 REQUEST_TIMEOUT = 3.0
 LAST_REQUEST_TIMEOUT = 0.5  # while `dfs serve` stops
+CONFIRM_TIMEOUT = 0.5  # after which a round asks all members
 
 MAX_UNAPPLIED = 2000
 """Entries of its log that a learner may still have to apply when it is promoted."""
@@ -308,6 +309,23 @@ class Reconciler:
     def has_joined(self) -> None:
         """This machine is new, so stored data spreads to it."""
         self._actor.has_grown = True
+
+    async def confirm_leader(self) -> ClusterStatus | None:
+        """Between two rounds: the status of the latest leader alone.  None unless it says at once that it leads."""
+        known = self.status
+        if known is None or known.leader is None or self._client is None:
+            return None
+        asking = Deferred.fromCoroutine(self._client.monitor.look_at(known.addresses[known.leader]))
+        try:
+            status = status_of(await deadline(asking, CONFIRM_TIMEOUT, self._runtime.reactor))
+        except (DFSError, DeadlineExceeded):  # the round that follows finds out why
+            return None
+        if status.leader != known.leader:
+            return None
+
+        self.wait_for_leader()
+        self.branches.note_leader()
+        return status
 
     async def health(self, replication: int | None) -> Health:
         """Raises DFSError."""

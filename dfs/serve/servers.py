@@ -194,6 +194,15 @@ class Servers:
         ending = self._running[name].ending() if name in self._running else None
         return ending.words if ending else ""
 
+    @property
+    def ended(self) -> list[str]:
+        """The servers that are wanted or being stopped, and do not run."""
+        return [name for name, running in self._running.items() if running.has_ended]
+
+    def poll_launcher(self) -> None:
+        """Only learn which servers have ended. Raises LauncherGone."""
+        self._launcher.poll()
+
     def poll(self) -> None:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()

@@ -59,6 +59,9 @@ class ISystem(Protocol):
     def find(self, path: str) -> Folder:
         """Raises DiskError."""
 
+    def fingerprint(self, path: str, names: Iterable[str]) -> object:
+        """A cheap value that changes with the folder, its mount, and these entries of it.  None if there is none."""
+
     def lock(self, folder: Folder) -> LockedFolder:
         """Make the folder if it is missing.  Raises DiskError, with EAGAIN if another process has it."""
 
@@ -102,6 +105,14 @@ class RealSystem:
                 return Folder(path, file_system, None, RealDisk(), path, minio_drive=drive)
         is_writable = os.access(path, os.W_OK | os.X_OK)
         return Folder(path, file_system, (status.st_dev, status.st_ino), RealDisk(), path, is_writable, drive)
+
+    def fingerprint(self, path: str, names: Iterable[str]) -> object:
+        try:
+            present = os.listdir(path)  # a file system that has shut down may still answer stat
+            found = [os.stat(f"{path}/{name}") for name in (".", *names) if name == "." or name in present]
+        except OSError:  # a full look will tell what is wrong
+            return None
+        return present, [(each.st_dev, each.st_ino, each.st_size, each.st_ctime_ns) for each in found]
 
     def lock(self, folder: Folder) -> LockedFolder:
         if folder.inode is None:

@@ -35,6 +35,7 @@ from dfs.protocol.messages import (
     GetOverview,
     GetSafety,
     GetSpace,
+    GetStatus,
     GetTrends,
     LineageReport,
     ListUnprotected,
@@ -52,6 +53,7 @@ from dfs.protocol.messages import (
     Safety,
     SpaceSample,
     SpaceUse,
+    Status,
     Trends,
     Unprotected,
     Usage,
@@ -163,6 +165,11 @@ class Monitor:
         found = await look(context.runtime, list(context.caller.addresses), via)
         await context.log_in()  # a monitor's client is not entered, since the cluster may be away
         return found
+
+    async def look_at(self, address: str) -> Look:
+        """For `dfs serve`: the status of one member alone."""
+        context = self._context
+        return Look((await ask(context.runtime, address, GetStatus(), Status, context.caller),), {})
 
     async def _judge(self, found: Look, counts: bool, replication: int | None) -> Health:
         return judge(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))

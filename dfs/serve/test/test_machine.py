@@ -27,8 +27,9 @@ from dfs.erasing.rule import Verdict
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
+from dfs.serve import disk as disk_module
 from dfs.serve import labels, record, set_aside
-from dfs.serve.contents import SET_ASIDE, look
+from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, look
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
@@ -103,6 +104,30 @@ class MachineTests(SynchronousTestCase):
 
     def names(self):
         return {disk.path: disk.saved.name for disk in self.machine.disks if disk.is_present}
+
+    def test_poll_for_changes(self):
+        """An idle disk is not read, yet each change that a look would find is found within a second."""
+        (disk,) = self.start(self.a).disks
+        looks = []
+        self.patch(disk_module, "look", lambda *arguments: looks.append(1) or look(*arguments))
+
+        def check():
+            self.clock.advance(1.0)
+            before = disk.changes, len(looks)
+            disk.poll_for_changes()
+            return disk.changes - before[0], len(looks) - before[1]
+
+        changes = (
+            lambda: Path(self.a, METADATA).mkdir(),
+            lambda: Path(self.a, RECOVER_FILE).touch(),
+            lambda: Path(self.a, KEY_FILE).write_text("damaged"),
+            lambda: os.rename(self.a, self.b),
+        )
+        check()
+        for change in changes:
+            self.assertEqual(check(), (0, 0))
+            change()
+            self.assertEqual(check(), (1, 1))
 
     def test_login_on_an_encrypted_disk(self):
         """With a disk key the start warns if admin's login is saved on the same file system as a disk."""

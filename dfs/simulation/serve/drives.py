@@ -166,6 +166,10 @@ class SimulatedSystem:
         device = files.stat(ROOT).device
         return Folder(path, FileSystem(path, str(device)), (device, 2), files, ROOT)
 
+    def fingerprint(self, path: str, names: Iterable[str]) -> object:
+        """Simulated files have no time of change, so each look is a full one."""
+        return None
+
     def lock(self, folder: Folder) -> LockedFolder:
         """A machine runs one `dfs serve` at a time."""
         assert folder.inode is not None and folder.files is not self._own, "an empty mount point is used as a disk"
