@@ -24,7 +24,7 @@ from functools import partial
 from typing import TypeVar
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, DeferredList
+from twisted.internet.defer import Deferred, DeferredList, succeed
 from zope.interface import implementer
 
 from dfs.client.concurrency import ByteSemaphore, gather
@@ -42,6 +42,8 @@ from dfs.protocol.values import CHUNK_SIZE, Properties
 from dfs.runtime.interfaces import IThreads
 
 InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
+Borrow = Callable[[int, int], bool]
+"""Gets the bytes that a stream holds, and those that it wants to read ahead beside them.  Returns whether it may."""
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
 PORTION = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
@@ -229,11 +231,13 @@ async def stream_chunks(
     parallel: int,
     meter: Meter | None = None,
     memory: int | None = None,
+    borrow: Borrow | None = None,
 ) -> None:
     """Chunks in order to ``write``, at most ``parallel`` of them fetched ahead.  Each is verified before its first byte
     is written.  A long coded chunk counts as several, see :func:`_portions`.
 
     :param memory: the most bytes that are held.  None takes ``parallel`` chunks of CHUNK_SIZE, or two larger ones.
+    :param borrow: is asked before each read ahead, which may then exceed ``memory``.
     """
 
     async def load(wanted: ChunkRange) -> InMemory:
@@ -242,17 +246,28 @@ async def stream_chunks(
         return destination
 
     def has_room(length: int) -> bool:
-        is_within = sum(count for count, _ in ahead) + length <= (memory or parallel * CHUNK_SIZE)
-        return len(ahead) < parallel and (is_within or len(ahead) < (1 if memory else 2))
+        held = sum(count for count, _ in ahead)
+        if not ahead:
+            return True
+        if len(ahead) >= parallel:
+            return False
+        if borrow is not None:
+            return borrow(held, length)
+        return held + length <= (memory or parallel * CHUNK_SIZE) or (memory is None and len(ahead) < 2)
 
     coming: deque[ChunkRange] = deque()
     ahead: deque[tuple[int, Deferred[InMemory]]] = deque()
+    has_begun = False
     try:
         while True:
             if not coming and len(ahead) < parallel and (part := await chunks.take()) is not None:
                 coming.extend(_portions(part[1], memory))
             if coming and has_room(coming[0].length):
                 ahead.append((coming[0].length, Deferred.fromCoroutine(load(coming.popleft()))))
+                if borrow is not None and not has_begun:
+                    # The first read has the disks to itself, and streams that begin together all find memory for it.
+                    ahead[0] = ahead[0][0], succeed(await ahead[0][1])
+                    has_begun = True
             elif ahead:
                 await write(await ahead.popleft()[1])
             else:
