@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
@@ -127,6 +127,37 @@ class ByteSemaphore:
             self._free -= count
             waiting.callback(None)
         self._is_giving = False
+
+
+async def holding_any(
+    semaphores: Sequence[ByteSemaphore], count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]
+) -> T:
+    """Run ``work`` while holding ``count`` bytes of the semaphore that gives them first."""
+    requests: dict[ByteSemaphore, Deferred[None]] = {}
+    for semaphore in semaphores:
+        requests[semaphore] = semaphore.acquire(count)
+        if requests[semaphore].called:
+            break
+
+    chosen = None
+    try:
+        if not any(request.called for request in requests.values()):
+            await cancellable(DeferredList(map(after, requests.values()), fireOnOneCallback=True, consumeErrors=True))
+        chosen = next(semaphore for semaphore, request in requests.items() if request.called)
+    finally:
+        for semaphore, request in requests.items():
+            if not request.called:
+                request.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
+            elif semaphore is not chosen:
+                semaphore.release(count)
+
+    try:
+        result = await work()
+    except Exception:
+        chosen.release(count)
+        raise
+    chosen.release(count)
+    return result
 
 
 def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:

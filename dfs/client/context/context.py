@@ -19,7 +19,7 @@ from dfs.client.context.login import LoginSearch
 from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session, is_dated
-from dfs.client.context.shared_memory import SharedMemory
+from dfs.client.context.shared_memory import SPARE, SharedMemory
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
@@ -34,6 +34,7 @@ from dfs.protocol.errors import (
     UnknownRequest,
 )
 from dfs.protocol.interfaces import IConnection
+from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import (
     ChunkServerInfo,
     GetFile,
@@ -102,8 +103,10 @@ class Context:
     ``shunned``: by chunk server, until when its shards are asked for last.
     ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.
     ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
+    ``short_memory``: a reserve beside it for medium files, so that they never wait for long chunks.
     ``long_streams``: places for streams with large chunks.
     ``coders``: places for chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
+    ``short_coders``: the same for chunks of up to MAX_MEDIUM bytes.
     ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
 
     runtime: Runtime
@@ -118,6 +121,7 @@ class Context:
     hedge_after: float = 1.0
     any_member: AnyMember | None = None
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
+    short_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(SPARE))
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
@@ -130,6 +134,7 @@ class Context:
     local_files: LocalFiles | None = None
     shared_memory: SharedMemory | None = None
     coders: Semaphore = field()
+    short_coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
 
@@ -137,9 +142,17 @@ class Context:
     def _coders(self) -> Semaphore:
         return Semaphore(max(1, self.runtime.cores // 2))
 
+    @short_coders.default
+    def _short_coders(self) -> Semaphore:
+        return self._coders()
+
     @policies.default
     def _policies(self) -> Policies:
         return Policies(self.runtime.reactor.seconds, partial(Context.ask, proxy(self)))  # a cycle would be freed late
+
+    def coders_for(self, length: int) -> Semaphore:
+        """The places for coding a chunk of this length.  A short one does not wait for long ones."""
+        return self.short_coders if length <= MAX_MEDIUM else self.coders
 
     async def log_in(self) -> None:
         """Find the login to use.  Call this before the first request.  Raises Unavailable, SettingError."""

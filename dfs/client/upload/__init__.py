@@ -7,6 +7,7 @@
 - :mod:`~dfs.client.upload.store_chunk`: one chunk until it is durable: where it goes
   (:mod:`~dfs.client.upload.placements`), and its way there (:mod:`~dfs.client.upload.send`);
 - :mod:`~dfs.client.upload.stripe`: one chunk as shards, which are coded here;
+- :mod:`~dfs.client.upload.known_hash`: a chunk whose SHA-256 was computed before;
 - :mod:`~dfs.client.upload.servers`: which servers failed the upload, or are far from it.
 """
 

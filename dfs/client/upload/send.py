@@ -18,6 +18,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.client.concurrency import Gate, cancellable
+from dfs.client.upload.known_hash import chunk_digest
 from dfs.client.upload.sources import READ, ChunkBody
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import Cancelled, ReplicaCorrupt
@@ -77,7 +78,9 @@ class BodyContent:
     """A body that is read and hashed on a thread while it is sent."""
 
     def __init__(self, body: ChunkBody, threads: IThreads) -> None:
-        self._body, self._threads, self._digest = body, threads, hashlib.sha256()
+        self._body = body
+        self._threads = threads
+        self._digest = chunk_digest(body.known_hash)
         self.length = body.length
 
     def read(self, offset: int) -> Deferred[list[Block]]:

@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound
+from dfs.client.upload.known_hash import EarlySha256, with_hash
 from dfs.client.upload.sources import from_iterator
 from dfs.disk.sparse import BLOCK
 from dfs.protocol.limits import MAX_SMALL
@@ -222,12 +223,13 @@ class Workload:
 
     async def _upload_many(self, client: ClusterClient, dice: Dice) -> None:
         """Upload small and medium files at once, so that they share requests; a name may come twice."""
-        uploads, chunk_size = [], self.plan.settings.chunk_size
+        uploads: list[Deferred[None]] = []
+        chunk_size = self.plan.settings.chunk_size
         medium = min(200_000, chunk_size - 1) if chunk_size > MAX_SMALL else 200_000  # one chunk, where that can be
         for _ in range(2 + dice.below(8)):
             name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, medium])
             content = dice.content(dice.below(2) if self.plan.small else length)
-            upload = client.files.upload(content, name, chunk_size=chunk_size)
+            upload = client.files.upload(_hashed(content) if len(uploads) % 2 else content, name, chunk_size=chunk_size)
             uploads.append(Deferred.fromCoroutine(self._try_upload(client, name, content, upload)))
         await gatherResults(uploads, consumeErrors=True)
 
@@ -314,7 +316,11 @@ class Workload:
             async def write(piece: bytearray) -> None:
                 digest.update(piece)
 
-            await file.stream(write, memory=70_000 << operation.number % 3)  # by shards, or by ranges of them
+            def borrow(held: int, more: int) -> bool:
+                return held + more <= 3 * memory
+
+            memory = 70_000 << operation.number % 3  # by shards, or by ranges of them
+            await file.stream(write, memory=memory, borrow=borrow if operation.number % 2 else None)
             return digest.hexdigest()
 
         await self._end(client, operation, fetch(), FileNotFound)
@@ -444,3 +450,10 @@ def run_plan(seed: int, plan: Plan, write_trace: Callable[[str], Any] | None = N
 def run_seed(seed: int) -> Result:
     """Carry out the run of a seed."""
     return run_plan(seed, plan_of(seed))
+
+
+def _hashed(content: bytes) -> bytes:
+    """The content as a gateway passes it on once it has compared a signature."""
+    early = EarlySha256()
+    early.update(content)
+    return with_hash(content, early.known_hash())

@@ -1,0 +1,145 @@
+"""A large object flows, a short upload does not wait behind long ones, and a signed body is hashed once."""
+
+import hashlib
+from random import Random
+from types import SimpleNamespace
+
+from attrs import evolve
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.context.policies import FRESH
+from dfs.client.upload import known_hash
+from dfs.gateway import bodies
+from dfs.gateway.memory import LONGEST_SHARD, MAX_DOWNLOAD, Memory, Share
+from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
+from dfs.protocol.values import file_digest
+from dfs.simulation.cluster.cluster import ClusterSettings
+
+MIB = 1 << 20
+CONTENT = Random(1).randbytes(MIB + 7) * 32
+
+
+class ShareTests(SynchronousTestCase):
+    """The gateway has its default memory."""
+
+    def setUp(self):
+        self.memory = Memory(Clock())
+
+    def share(self):
+        share = Share(self.memory)
+        share.trust()
+        return share
+
+    def download(self):
+        share = self.share()
+        self.assertEqual(share.for_download(LONGEST_SHARD), LONGEST_SHARD)
+        return share
+
+    def test_two_read_ahead(self):
+        """Two downloads each read one shard ahead, and no more."""
+        shares = [self.download(), self.download()]
+        self.assertEqual([each.borrow(LONGEST_SHARD, LONGEST_SHARD) for each in shares], [True, True])
+        self.assertEqual(self.memory.users.held.total, 2 * MAX_DOWNLOAD)
+        shares.pop().release()
+        self.assertFalse(shares[0].borrow(MAX_DOWNLOAD, 1))
+
+    def test_borrowed_memory_goes_back(self):
+        """A download stops reading ahead once others need the memory, so four all read whole shards."""
+        first = self.download()
+        self.assertTrue(first.borrow(LONGEST_SHARD, LONGEST_SHARD))
+        others = [self.download(), self.download()]
+        self.assertTrue(first.borrow(0, LONGEST_SHARD))
+        others.append(self.download())
+        self.assertFalse(first.borrow(LONGEST_SHARD, LONGEST_SHARD))
+        for share in first, *others:
+            share.release()
+        self.assertEqual((self.memory.users.held.total, self.memory.users.downloading.total), (0, 0))
+
+    def test_chunk_sizes(self):
+        """Only a whole object of a few large chunks gets shorter ones."""
+        cases = {(32, False): 32, (33, False): 16, (255, False): 16, (256, False): 32, (64, True): 32}
+        share = self.share()
+        chosen = {case: share.choose_chunk_size(case[0] * MIB, 32 * MIB, case[1]) // MIB for case in cases}
+        self.assertEqual(chosen, cases)
+
+
+class CodedCase(GatewayCase):
+    settings = ClusterSettings(meta_nodes=1, chunk_servers=4, tick=0.2, heartbeat_interval=1.0, suspect_after=10.0,
+                               dead_after=60.0, lease=60.0, upload_ttl=600.0, segments=True)  # fmt: skip
+
+    def setUp(self):
+        super().setUp()
+        self.advance = self.cluster.world.clock.advance
+        self.cluster.run(self.fs.folders.set_redundancy("", "2+2"))
+        self.advance(FRESH + 1)  # the gateway has forgotten the former policy
+
+
+class FlowTests(CodedCase):
+    def test_read_ahead(self):
+        """While the client takes the first shard of a large chunk, the second is read, however busy the gateway is."""
+        self.s3.put_object(**BOX, Key="large", Body=CONTENT[: 32 * MIB])
+        self.gateway.services.http.in_flight += 100
+        socket = self.begin("GET", "/box/large", b"", self.signed("GET", "/box/large"), room=1000)
+        self.advance(5)
+        pool = self.gateway.services.memory.users
+        self.assertEqual(pool.downloading.total, 32 * MIB)
+        socket.protocol.cut()
+        self.advance(1)
+        self.assertEqual(pool.held.total, 0)
+
+    def test_short_beside_long(self):
+        """Medium files are stored while long chunks hold all memory for uploads and every coder."""
+        context = self.fs._context
+        self.successResultOf(context.upload_memory.acquire(context.upload_memory.size))
+        while context.coders.tokens:
+            self.successResultOf(context.coders.acquire())
+        for length in 70 << 10, 4 * MIB:
+            self.s3.put_object(**BOX, Key="short", Body=CONTENT[:length])
+            self.assertTrue(self.get("short") == CONTENT[:length])
+        self.assertFalse(context.upload_memory.is_wanted)
+        self.successResultOf(context.short_memory.acquire(context.short_memory.size))
+
+
+class SignedTests(CodedCase):
+    lengths = (300_001, 4 * MIB + 1)  # in a batch, and as a stream of one chunk
+
+    def put(self, length):
+        body = CONTENT[:length]
+        claim = {"X-Amz-Content-SHA256": hashlib.sha256(body).hexdigest()}
+        return self.ask("PUT", "/box/signed", body, self.signed("PUT", "/box/signed", claim)).status
+
+    def test_hashed_once(self):
+        """The hash for the signature is that of the chunk too."""
+        made = []
+        self.patch(known_hash, "hashlib", SimpleNamespace(sha256=lambda: made.append(None) or hashlib.sha256()))
+        for length in self.lengths:
+            made.clear()
+            self.assertEqual((self.put(length), len(made)), (200, 1))
+            info = self.cluster.run(self.fs.stat("box/signed"))
+            self.assertEqual(info.digest, file_digest(hashlib.sha256(CONTENT[:length]).digest()))
+            self.assertTrue(self.get("signed") == CONTENT[:length])
+
+    def test_changed_in_memory(self):
+        """A byte that changes after the signature was compared is not stored under the signed hash."""
+        finish = bodies.BodyReader.gather
+
+        async def gather(reader, size):
+            await finish(reader, size)
+            if reader._segments:
+                first = reader._segments[0]
+                reader._segments[0] = bytes([first[0] ^ 1]) + first[1:]
+
+        self.patch(bodies.BodyReader, "gather", gather)
+        for length in self.lengths:
+            self.assertEqual(self.put(length), 503)
+            self.assertEqual(outcome(self.s3.head_object, Key="signed"), "404")
+
+
+class SignedCopiesTests(SignedTests):
+    lengths = (300_001,)
+
+    def setUp(self):
+        super().setUp()
+        services = self.gateway.services
+        services.config = evolve(services.config, replication=3)
