@@ -35,7 +35,6 @@ _log = Logger()
 
 INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
-IDLE_TICKS = 5  # between two looks of a member that writes nothing and has plenty of room
 LEAST_SPARE = 8 * MIB  # more than a member writes between two looks
 
 READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
@@ -57,8 +56,6 @@ class DiskSpace:
         self._looking: Deferred[None] | None = None
         self._is_running = False
         self._space: Space | None = None  # at the last look
-        self._looked_at_index = -1  # the last applied entry then
-        self._skipped_ticks = 0
         self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
 
     def start(self, lane: ILane, machine: MetadataMachine, raft: RaftNode) -> None:
@@ -99,16 +96,8 @@ class DiskSpace:
         space, tables = self._space, self.tables
         return 0 if space is None else self._marks(space.total, tables).backlog(space.writable, tables)
 
-    def _tick(self, ticks: int) -> None:
-        applied = self._raft.applied_index
-        self._skipped_ticks += ticks
-        is_idle = applied == self._looked_at_index and not self.is_tight and not self._raft.is_full
-        if is_idle and self._skipped_ticks < IDLE_TICKS:
-            return
-
+    def _tick(self, _ticks: int) -> None:
         if self._looking is None or self._looking.called:
-            self._looked_at_index = applied
-            self._skipped_ticks = 0
             self._looking = Deferred.fromCoroutine(self._look())
 
     async def _look(self) -> None:

@@ -7,8 +7,8 @@ from dfs.simulation.serve.launcher import DEAD_AFTER, TICK
 from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.test.test_recovery import ServeCase
 
-MAX_EVENTS = 104
-"""Timers, results of threads and deliveries in a second, on all simulated hosts together.  There are 98."""
+MAX_EVENTS = 109
+"""Timers, results of threads and deliveries in a second, on all simulated hosts together.  There are 103."""
 
 
 def leadership_of(server):
