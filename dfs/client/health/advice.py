@@ -52,6 +52,9 @@ FIND_SINGLE_COPIES = Advice(
 )
 SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
 BACK_UP = Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),))
+BACK_UP_EARLY = Advice(
+    "The next backup waits, because the last one took long. Make one now.", commands=(("dfs", "meta", "backup"),)
+)
 END_READ_ONLY = Advice("To change files, use the cluster itself: `dfs serve` without --read-only.")
 NAME_MORE_DISKS = Advice("See which files are affected, and name more of the disks.", commands=(("dfs", "fsck"),))
 ADD_DISK = {

@@ -307,11 +307,18 @@ class _Finder:
     def _backup(self) -> Iterator[Problem]:
         """Only `dfs serve` makes them by itself.  The time of one that is making progress does not count."""
         backups = self._facts.backups
-        if backups is not None and backups.due_ms >= 1000 * HOUR and self._layout.starter is Starter.SERVE:
-            age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."
-            effect = joined(age, "If all metadata members are lost, renames, users and settings may be lost with them.")
-            todo = (advice.BACK_UP,)
-            yield Problem(Kind.METADATA_BACKUP, "", Tone.DOUBT, "The backup of the metadata is overdue.", effect, todo)
+        if backups is None or backups.due_ms < 1000 * HOUR or self._layout.starter is not Starter.SERVE:
+            return
+
+        age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."
+        effect = joined(age, "If all metadata members are lost, renames, users and settings may be lost with them.")
+        if backups.is_due:
+            summary = "The backup of the metadata is overdue."
+            todo = advice.BACK_UP
+        else:
+            summary = "A change of users or of redundancy is in no backup of the metadata yet."
+            todo = advice.BACK_UP_EARLY
+        yield Problem(Kind.METADATA_BACKUP, "", Tone.DOUBT, summary, effect, (todo,))
 
     def _other_alarms(self) -> Iterator[Problem]:
         layout = self._layout

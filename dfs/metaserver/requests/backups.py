@@ -63,12 +63,16 @@ class BackupRequests:
         leader, services = self._leading(), self._services
         wall_ms, key_number, time_ms = services.wall_ms(), services.keys.current, leader.now_ms()
         reach = self._reach()
-        found = await self._database.look(
-            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number, time_ms, reach)
-        )
+
+        def look(store: IKeyValueStore) -> tuple[m.Backups, bool]:
+            changes = services.machine.changes
+            found = backups.describe(store, changes, wall_ms, key_number, time_ms, reach)
+            return found, 0 < backups.newest_index(store) < changes.urgent
+
+        found, lacks_urgent_change = await self._database.look(look)
         superseded = [folder for _, report in leader.machine_reports.values() for folder in report.superseded]
         found = evolve(found, superseded=tuple(superseded[: m.MAX_SUPERSEDED]))
-        if not found.is_due:
+        if not found.is_due and not lacks_urgent_change:  # behind a long backup, such a change may wait for days
             self._due = None
             return found
         if self._due is None or self._due[0]() is not leader:

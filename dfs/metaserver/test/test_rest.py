@@ -92,3 +92,21 @@ class LeaderTests(WalkCase):
         self.assertEqual(due_seconds(), 1)
         self.run_for(3.0)
         self.assertEqual(due_seconds(), 10)
+
+    def test_change_of_redundancy_that_waits(self):
+        """The wait of such a change counts although the backup is not due yet.  That of a new file does not."""
+        leader = self.leader
+        requests = BackupRequests(leader.services, lambda: leader, lambda: (0, 0))
+        newest = leader.services.machine.head.index
+        self.patch(backups, "newest_index", lambda store: newest)
+
+        def state_after_a_while():
+            for seconds in (0.0, 2.0):
+                self.run_for(seconds)
+                state = self.cluster.world.run_until(Deferred.fromCoroutine(requests.backups(m.GetBackups())))
+            return state.is_due, round(state.due_ms / 1000)
+
+        self.cluster.store("file")
+        self.assertEqual(state_after_a_while(), (False, 0))
+        self.set_policy("a/", "2")
+        self.assertEqual(state_after_a_while(), (False, 2))

@@ -90,6 +90,7 @@ class Backups:
     :ivar is_current: names, users and settings are known to be as it has them.
     :ivar has_files: some chunks are not those of backups.
     :ivar due_ms: for how long this leader has said that one is due, without the time of one that is making progress.
+        It also counts, though none is due yet, while the newest backup lacks a change of users or of redundancy.
     :ivar superseded: the folders of former members that `dfs serve` has left on the disks.
     """
 

@@ -692,3 +692,10 @@ class BackupTests(SynchronousTestCase):
         self.assertEqual(identities(served(backups=evolve(late, due_ms=3_599_999))), [])
         self.assertEqual(identities(facts(backups=late)), [])
         self.assertEqual(identities(served(*["full"] * 4, backups=late)), [("full", "")])
+
+    def test_put_off(self):
+        """A change of users that waits for the backup's rest is told as that, and not as a failure."""
+        resting = served(backups=Backups(1, 7_200_000, 100, False, False, True, 3_600_000))
+        (problem,) = judge(resting).problems
+        self.assertIn("change of users", problem.summary)
+        self.assertIn("dfs meta backup", commands(resting))
