@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from twisted.internet.defer import Deferred
 
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.test.test_past import PastCase
 from dfs.metaserver.leader import agenda, pace
 from dfs.metaserver.tables import schema, touched
 from dfs.metaserver.test.test_walks import WalkCase
@@ -112,3 +116,31 @@ class AgendaTests(WalkCase):
         self.fill("a/file")
         self.assertTrue(schema.IN_WINDOW.scan(self.tables, 1))
         self.until(lambda: not schema.IN_WINDOW.scan(self.tables, 1), 20.0)
+
+
+class TouchTests(PastCase):
+    """No due time changes without a touch of its folder."""
+
+    def test_tables_that_are_read(self):
+        """Each is watched.  A row of the feed is counted in the folder's own row, and the head has no folder."""
+        self.configure(window_ms=10**9, feed=True)
+        self.do(commands.SetExpiry, "a/", m.Expiry((m.ExpiryRule("a/", 10**10, uploads_after_ms=1000),)), None, 1)
+        self.bench.do(commands.ScheduleNames("a/"))
+        self.put("a/file")
+        letters = set()
+        store = SimpleNamespace(
+            get=lambda key: letters.add(key[0]) or self.tables.get(key),
+            scan=lambda start, *rest, **options: letters.add(start[0]) or self.tables.scan(start, *rest, **options),
+        )
+        agenda._due_times(store, ["a/"], self.bench.time_ms)
+        watched = {table.letter[0] for table in touched.OF_DUE_TIMES}
+        self.assertEqual(letters - watched, {schema.FEED.letter[0], schema.HEAD.letter[0]})
+
+    def test_erased_version(self):
+        """Versions keep a removal.  Their count is read from the usage, which changes too often to be watched."""
+        self.do(m.SetVersioning, "a/", m.Versioning.ENABLED)
+        self.put("a/file")
+        self.put("a/file")
+        self.bench.machine.touched.take()
+        self.do(m.EraseVersion, "a/file", self.versions()[-1].version_id, False)
+        self.assertEqual(self.bench.machine.touched.take(), {"a/"})

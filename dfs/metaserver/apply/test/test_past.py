@@ -82,12 +82,13 @@ class PastCase(FolderCase):
 
 class ModelTests(PastCase):
     NAMES = ("a/1", "a/2", "a/d/1", "a/d/2", "a/e/1", "b/1")
+    has_feed = True
 
     def check_due_time(self, before_ms):
         """TendHistory has work at the folder's due time, and none earlier.  That time changes only with a touch."""
         due_ms = snapshots.due_ms(Transaction.for_reading(self.tables), "a/")
         touched = self.bench.machine.touched.take()
-        if touched == set() and before_ms[1] == self.bench.machine.head.keep_ms:
+        if touched is not None and "a/" not in touched and before_ms[1] == self.bench.machine.head.keep_ms:
             self.assertEqual(due_ms, before_ms[0])
         for time_ms in {max(self.bench.machine.head.time_ms, min(each, 1 << 50)) for each in (due_ms - 1, due_ms)}:
             overlay = Overlay(self.tables)
@@ -115,7 +116,7 @@ class ModelTests(PastCase):
             lambda: self.do(m.EraseVersion, version.name, version.version_id, False),
             lambda: self.do(m.CreateSnapshot, "a/", label, random.choice([None, *list(self.seen)[-5:]]), None),
             lambda: self.do(m.DropSnapshot, "a/", label, False),
-            lambda: self.configure(window_ms=random.choice([0, 3000, DAY, DAY]), feed=True),
+            lambda: self.configure(window_ms=random.choice([0, 3000, DAY, DAY]), feed=self.has_feed),
             lambda: self.bench.do(c.SetTrashTime(random.choice([0, 2000]))),
             lambda: self.wait(1),
             self.tend,
@@ -166,6 +167,22 @@ class ModelTests(PastCase):
         self.tend()
         for name in ("FILES", "FORMER", "VERSIONS", "NULL_VERSIONS", "IN_WINDOW", "IN_SNAPSHOT", "FEED", "USAGE"):
             self.assertEqual(schema.TABLES[name].scan(self.tables, 1), [], name)
+
+    def test_due_time_without_feed(self):
+        """A feed has each change touch the folder's own row, which would hide that another table is not watched."""
+        self.has_feed = False
+        self.seen = {}
+        random = Random(3)
+        due = None, None
+        for step in range(200):
+            if not step % 20:
+                self.configure(window_ms=3000)
+                self.wait(4)
+                self.tend()
+                due = self.check_due_time(due)
+            with contextlib.suppress(errors.DFSError):
+                self.change(random)
+            due = self.check_due_time(due)
 
     def test_without_versions(self):
         """After any changes, each exact moment and each snapshot reads as the present did; dropped, nothing is left."""
