@@ -56,13 +56,16 @@ class Calendar:
         (offset,) = OFFSET.unpack((self._folder / "offset").read_bytes())
         return time.time() + float(offset)
 
-    def order(self, days: int) -> None:
-        """Have the leader skip so many days, run all its jobs, and count what it has."""
+    def order(self, days: int, counts_objects: bool = False) -> None:
+        """Have the leader skip so many days, run all its jobs, and count its rows.
+
+        :param counts_objects: also count the OBJECTS, which takes a tenth of a CPU second.
+        """
         (self._folder / "counts").unlink(missing_ok=True)
-        _write(self._folder / "order", days)
+        _write(self._folder / "order", [days, counts_objects])
 
     def counts(self) -> dict[str, int] | None:
-        """The rows by table, and the OBJECTS, once the last order was carried out."""
+        """The rows by table, and perhaps the OBJECTS, once the last order was carried out."""
         path = self._folder / "counts"
         return json.loads(path.read_text()) if path.exists() else None
 
@@ -90,7 +93,8 @@ def install(folder: str) -> None:
         order = Path(folder, "order")
         if not order.exists():
             return False
-        seconds = json.loads(order.read_text()) * DAY
+        days, counts_objects = json.loads(order.read_text())
+        seconds = days * DAY
         order.unlink()
 
         # Both clocks move in one turn, so the leader sees no drift between them.
@@ -100,8 +104,9 @@ def install(folder: str) -> None:
         for job in leader.periodic.values():
             job.wake()
         counts = await leader.services.database.look(count_rows)
-        gc.collect()
-        counts[OBJECTS] = sum(type(each).__module__ not in QUEUED for each in gc.get_objects())
+        if counts_objects:
+            gc.collect()
+            counts[OBJECTS] = sum(type(each).__module__ not in QUEUED for each in gc.get_objects())
         _write(Path(folder, "counts"), counts)
         return False
 

@@ -124,11 +124,12 @@ class Churn:
         for days in SKIPS:
             self._ask(days)
             counts = self._settle()
-        found = {name if name == OBJECTS else f"rows of {name}": count for name, count in counts.items()}
+        found = {f"rows of {name}": count for name, count in counts.items()}
+        found[OBJECTS] = self._ask(0, counts_objects=True)[OBJECTS]
         return found | self._on_disks() | self._in_processes()
 
-    def _ask(self, days: int) -> dict[str, int]:
-        self._calendar.order(days)
+    def _ask(self, days: int, counts_objects: bool = False) -> dict[str, int]:
+        self._calendar.order(days, counts_objects)
         counts: dict[str, int] = wait(self._calendar.counts, "the calendar", situation=self._side.logs)
         return counts
 
@@ -139,8 +140,7 @@ class Churn:
         def rests() -> bool:
             pause(0.3)
             seen.append(self._ask(0))
-            is_same = seen[-1] | {OBJECTS: 0} == seen[-2] | {OBJECTS: 0}
-            return is_same and not any(table in seen[-1] for table in PASSING)
+            return seen[-1] == seen[-2] and not any(table in seen[-1] for table in PASSING)
 
         wait(rests, "the end of the year's work", situation=lambda: f"{seen[-1]}\n{self._side.logs()}")
         return seen[-1]

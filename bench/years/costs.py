@@ -79,35 +79,50 @@ class Jobs:
         self._side = side
         self._sizes = sizes
         self._saved = Path(side.path("saved"))
-        self._inventories = 0  # how many there were before the present job
+        self._before: dict[Count, int] = {}  # the counts before the present job
         self.costs: dict[str, Cost] = {}
 
-    def run(self) -> None:
+    def run(self, is_full: bool) -> None:
         side = self._side
         side.add_phantoms(self._sizes.objects)
         with self._measured(START):
             self._start()
             self._wait_for_inventories()
-        with self._measured(CENSUS):
-            self._wait(lambda: side.command("status")["health"]["survives"])
+        if is_full:
+            with self._measured(CENSUS):
+                self._wait(lambda: side.command("status")["health"]["survives"], runs_command=True)
         with self._measured(SERVE):
             self._serve()
-        with self._measured(FSCK):
-            side.cluster.dfs("fsck")
+        if is_full:
+            with self._measured(FSCK):
+                side.cluster.dfs("fsck")
         with self._measured(BACKUP):
             side.command("meta", "backup")
 
+        if is_full:
+            self._recover_and_replace()
+        else:
+            self._put_newer_files()
+            for member in side.members():
+                shutil.rmtree(member)
+            self._recover_from_backup()
+
+    def _recover_and_replace(self) -> None:
+        """Each of these jobs begins with the same disks."""
         survivor = self._store_newer_files()
         self._put_back([survivor])
         with self._measured(FROM_MEMBER):
             self._recover("goes on from the metadata on")
         self._put_back([])
-        with self._measured(FROM_BACKUP):
-            self._recover("restored from its backup")
+        self._recover_from_backup()
 
         self._put_back(sorted(self._saved.glob(f"current/*/{METADATA}")))
         with self._measured(REPLACE):
             self._replace_a_disk()
+
+    def _recover_from_backup(self) -> None:
+        with self._measured(FROM_BACKUP):
+            self._recover("restored from its backup")
 
     # ---- measuring
 
@@ -121,9 +136,8 @@ class Jobs:
 
     @contextmanager
     def _measured(self, job: str) -> Iterator[None]:
-        before = self._counts()
+        before = self._before = self._counts()
         cpu_before = self._cpu_seconds()
-        self._inventories = before[Count.INVENTORIES]
         memory = [0.0]
         done = threading.Event()
 
@@ -145,15 +159,20 @@ class Jobs:
         self.costs[job] = Cost(counts, self._cpu_seconds() - cpu_before, max(*memory, self._side.memory()))
         print(self.costs[job].row(job), file=sys.stderr)
 
-    def _wait(self, condition: Callable[[], object]) -> None:
-        """Looks ever more rarely, because a look that runs a command takes half a CPU second."""
+    def _wait(self, condition: Callable[[], object], runs_command: bool = False) -> None:
+        """:param runs_command: a look takes half a CPU second, so it is made ever more rarely."""
         began = time.monotonic()
         timeout = MIN_TIMEOUT + self._sizes.objects / 100
         while not condition():
             waited = time.monotonic() - began
             is_running = all(each.process.poll() is None for each in self._side.running)
             require(is_running and waited < timeout, f"the job has not ended:\n{self._side.logs()}")
-            pause(0.5 + waited / 10)
+            pause(0.5 + waited / 10 if runs_command else 0.1)
+
+    def _wait_for(self, count: Count, amount: int) -> None:
+        """Wait until the present job has raised a count by so much."""
+        wanted = self._before[count] + amount
+        self._wait(lambda: read_counts(self._side.stand_in_folder, keeps_longest=True)[count] >= wanted)
 
     # ---- the jobs
 
@@ -163,15 +182,21 @@ class Jobs:
         self._wait(lambda: "Files have" in side.running[-1].out)
 
     def _wait_for_inventories(self) -> None:
-        def count() -> int:
-            return read_counts(self._side.stand_in_folder, keeps_longest=True)[Count.INVENTORIES]
-
-        self._wait(lambda: count() - self._inventories >= self._sizes.disks)
+        self._wait_for(Count.INVENTORIES, self._sizes.disks)
 
     def _serve(self) -> None:
         for method in ("PUT", "GET"):
             for number in range(self._sizes.requests):
                 self._side.wait_for(method, f"{BUCKET}/served/{number}")
+
+    def _put_newer_files(self) -> None:
+        """The cluster is stopped afterwards."""
+        side = self._side
+        local = Path(side.path("newer"))
+        for number in range(self._sizes.newer):
+            (local / str(number)).write_text(str(number))
+        side.cluster.dfs("put", "-r", str(local), NEWER)
+        side.stop()
 
     def _store_newer_files(self) -> Path:
         """Store files that the backup lacks, and save the disks.  Returns a member's folder that lacks them too."""
@@ -182,11 +207,7 @@ class Jobs:
         survivor = shutil.copytree(member, self._saved / "older" / member.parent.name / METADATA)
 
         self._start()
-        local = Path(side.path("newer"))
-        for number in range(self._sizes.newer):
-            (local / str(number)).write_text(str(number))
-        side.cluster.dfs("put", "-r", str(local), NEWER)
-        side.stop()
+        self._put_newer_files()
 
         for member in side.members():
             (folder := self._saved / "current" / member.parent.name).mkdir(parents=True)
@@ -213,7 +234,8 @@ class Jobs:
         self._start("--recover")
         require(expected in side.running[-1].errors, f"it has used another base:\n{side.logs()}")
         self._wait_for_inventories()
-        self._wait(lambda: side.cluster.run_dfs("fsck", "--prefix", NEWER, "--dir", side.cluster.dir).returncode == 0)
+        check = "fsck", "--prefix", NEWER, "--dir", side.cluster.dir
+        self._wait(lambda: side.cluster.run_dfs(*check).returncode == 0, runs_command=True)
         listed = len(side.cluster.dfs("ls", "-r", NEWER).splitlines())
         require(listed == self._sizes.newer, f"{listed} of the newer files are back:\n{side.logs()}")
 
@@ -223,25 +245,21 @@ class Jobs:
         shutil.rmtree(lost)
         lost.mkdir()
         self._start()
-
-        def pieces() -> int:
-            return sum(server["chunks"] for server in side.command("status")["chunk_servers"])
-
-        wanted = pieces() + self._sizes.healed
-        self._wait(lambda: pieces() >= wanted)
+        self._wait_for(Count.APPENDED, self._sizes.healed)
 
 
-def measure(sizes: Sizes, memory: int = 0) -> dict[str, Cost]:
+def measure(sizes: Sizes, memory: int = 0, is_full: bool = True) -> dict[str, Cost]:
     """The cost of each job.
 
     :param memory: the bytes of data that each process may have, or 0.
+    :param is_full: False runs only the start, the requests, the backup and the recovery from it.
     """
     with PhantomDfs(sizes.disks) as side:
         if memory:
             side.cluster.dfs_program = ["prlimit", f"--data={memory}", *side.cluster.dfs_program]
         side.begin()
         jobs = Jobs(side, sizes)
-        jobs.run()
+        jobs.run(is_full)
     return jobs.costs
 
 

@@ -25,6 +25,7 @@ from dfs.chunkserver.files import footer
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.reader import ChunkReader
 from dfs.chunkserver.store import saved
+from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.cli import entry
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealFile
@@ -142,7 +143,8 @@ class Count(enum.IntEnum):
     LOOKUPS = 3  # points and ranges that the tables were asked for, with SQLite
     ROWS = 4  # that those ranges and snapshots had
     INVENTORIES = 5  # whole ones
-    LONGEST_TURN_US = 6  # of a reactor, in CPU time of its thread
+    APPENDED = 6  # records that were written to segments
+    LONGEST_TURN_US = 7  # of a reactor, in CPU time of its thread
 
 
 class _Counts:
@@ -217,6 +219,11 @@ def _count_inventory(end_if_whole: Callable[..., bool], *arguments: Any) -> bool
     return is_whole
 
 
+def _count_appended(grown: Callable[..., None], *arguments: Any) -> None:
+    grown(*arguments)
+    _COUNTS.add(Count.APPENDED)
+
+
 def _time_turn(turn: Callable[..., None], *arguments: Any) -> None:
     began = time.thread_time_ns()
     turn(*arguments)
@@ -248,6 +255,7 @@ def install(folder: str) -> None:
     _wrap(SqliteStore, "scan", _count_range)
     _wrap(StoreSnapshot, "read", _count_range)
     _wrap(InventoryTurns, "end_if_whole", _count_inventory)
+    _wrap(PackedReplicas, "grown", _count_appended)
     _wrap(Loop, "run_once", _time_turn)
     _wrap(EPollReactor, "doIteration", _time_turn)
     _wrap(EPollReactor, "runUntilCurrent", _time_turn)

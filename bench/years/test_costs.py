@@ -1,20 +1,32 @@
-"""No job reads the footers of what is only stored."""
+"""No job reads the footers of what is only stored, and none reads the tables more than a few times."""
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from bench.years import costs
 from bench.years.stand_in import Count
 
-SIZES = costs.Sizes(objects=4000, disks=6, requests=5, newer=20, healed=20)
-MAX_FOOTERS = 1000
-"""For 16,800 replicas.  One footer of each object would be four times as many."""
+FEW = costs.Sizes(objects=50, disks=6, requests=3, newer=5, healed=5)
+MANY = evolve(FEW, objects=2050)
+MORE = MANY.objects - FEW.objects
+
+MAX_FOOTERS = MORE // 4
+"""The count varies, because an inventory lists some neighbours of each replica that differs."""
+
+MAX_RECORDS = 150 * MORE
+"""An object has about ten.  A recovery reads each up to ten times, with the jobs of the new leader."""
 
 
 class CostTests(SynchronousTestCase):
-    def test_footers_do_not_grow(self):
-        """Each job works beside phantoms, and reads fewer footers than a quarter of the objects.  Healing does not wait
-        for a look, so it may have read more."""
-        footers = {job: cost.counts[Count.FOOTERS] for job, cost in costs.measure(SIZES).items()}
-        self.assertGreater(footers.pop(costs.REPLACE), 0)
-        self.assertGreater(footers[costs.FROM_BACKUP], SIZES.newer)
-        self.assertEqual({job: count for job, count in footers.items() if count > MAX_FOOTERS}, {})
+    def test_growth(self):
+        """Each job works beside phantoms.  Its footers do not grow with them, and its records only in proportion.  A
+        job that the short run leaves out counts as free there.  Healing goes on, so it has no bound."""
+        few = costs.measure(FEW, is_full=False)
+        many = costs.measure(MANY)
+        self.assertGreater(many.pop(costs.REPLACE).counts[Count.FOOTERS], 0)
+        self.assertGreater(many[costs.FROM_BACKUP].counts[Count.FOOTERS], MANY.newer)
+
+        for job, cost in many.items():
+            more = {count: cost.counts[count] - (few[job].counts[count] if job in few else 0) for count in Count}
+            self.assertLess(more[Count.FOOTERS], MAX_FOOTERS, job)
+            self.assertLess(more[Count.LOOKUPS] + more[Count.ROWS], MAX_RECORDS, job)

@@ -86,14 +86,6 @@ class CostTests(ServeCase):
         del self.files["newer"]  # the third disk has no copy
         self.assert_files(self.recover_counting(), old)
 
-    def test_from_a_backup(self):
-        """Neither the search for the backup, nor the rebuild, nor the inventories read the older files."""
-        old = self.put_old()
-        self.back_up()
-        self.put("newer")
-        self.lose_members()
-        self.assert_files(self.recover_counting(), old)
-
     def test_damaged_tables(self):
         """The search for the backup that the log goes on from ends at that backup."""
         old = self.put_old()
@@ -117,15 +109,16 @@ class CostTests(ServeCase):
         self.lose_members()
         self.assert_files(self.recover_counting(), old)
 
-    def composed_across_the_backup(self):
+    def composed_across_the_backup(self, has_old):
         self.put("log")
         for _ in range(2):
             self.put("log", append=True)
         upload = self.ask(lambda client: client.multipart.begin("parts"))
         part = self.ask(lambda client: client.multipart.upload_part(upload, 1, b"part"))
-        old = self.put_old()
+        old = self.put_old() if has_old else []
         self.back_up()
 
+        self.put("newer")
         self.put("log", append=True)
         self.ask(lambda client: client.copy("log", "copy"))
         self.ask(lambda client: client.multipart.complete(upload, [part]))
@@ -133,9 +126,10 @@ class CostTests(ServeCase):
         self.lose_members()
         return old
 
-    def test_composed_files(self):
-        """A newer recipe finds the older recipes and the older content that it builds on."""
-        old = self.composed_across_the_backup()
+    def test_from_a_backup(self):
+        """Neither the search for the backup, nor the rebuild, nor the inventories read the older files.  But a newer
+        recipe finds the older recipes and the older content that it builds on."""
+        old = self.composed_across_the_backup(has_old=True)
         self.assert_files(self.recover_counting(), old)
 
     def test_older_servers(self):
@@ -144,7 +138,7 @@ class CostTests(ServeCase):
         def unknown(*arguments):
             raise UnknownRequest("this node knows no such message")
 
-        self.composed_across_the_backup()
+        self.composed_across_the_backup(has_old=False)
         self.patch(replica_lists, "INDEX_LEVEL", 99)
         self.patch(multipart, "_recipes_of_list", unknown)
         self.recover(self.nas)
