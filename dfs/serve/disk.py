@@ -31,7 +31,7 @@ from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
 LOOK_INTERVAL = 1.0
-EARLY = 0.1  # seconds by which a check may come too soon, or every other poll would just miss it
+CHECK_INTERVAL = 1.4  # every third calm poll, as for a look, whose interval counts from its end
 HANGS_AFTER = 10.0  # seconds without an answer
 IN_USE = "is in use by another `dfs serve`"
 LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
@@ -181,7 +181,7 @@ class Disk:
         now = self._runtime.reactor.seconds()
         if self._busy_since is None and now >= self._next_check:
             self._busy_since = now
-            self._next_check = now + LOOK_INTERVAL - EARLY
+            self._next_check = now + CHECK_INTERVAL
             checking = Deferred.fromCoroutine(self._check())
             checking.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 

@@ -106,13 +106,13 @@ class MachineTests(SynchronousTestCase):
         return {disk.path: disk.saved.name for disk in self.machine.disks if disk.is_present}
 
     def test_poll_for_changes(self):
-        """An idle disk is not read, yet each change that a look would find is found within a second."""
+        """An idle disk is not read, yet each change that a look would find is found at the next check."""
         (disk,) = self.start(self.a).disks
         looks = []
         self.patch(disk_module, "look", lambda *arguments: looks.append(1) or look(*arguments))
 
         def check():
-            self.clock.advance(1.0)
+            self.clock.advance(disk_module.CHECK_INTERVAL + 0.1)
             before = disk.changes, len(looks)
             disk.poll_for_changes()
             return disk.changes - before[0], len(looks) - before[1]
