@@ -166,7 +166,7 @@ async def leaders_come_and_go(env: Environment) -> None:
 async def failed_sync_of_a_metadata_server(env: Environment) -> None:
     """A sync of the leader's log fails: it ends, it never goes on as if nothing had been; the others go on."""
     leader = await env.leader()
-    leader.host.disk.inject("sync", error=DiskError)
+    leader.host.disk.inject("sync", f"{leader.program.config.folder}/raft", DiskError)  # a probe would use it up
     await env.put("f")
     await env.until(lambda: leader.fatal, 10.0, "the leader ends")
     check(not leader.up, "it still runs")

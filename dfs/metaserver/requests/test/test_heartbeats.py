@@ -266,6 +266,7 @@ class HealthTests(SynchronousTestCase):
     def test_unknown_replicas_are_kept_and_told(self) -> None:
         """S16: a replica that metadata has no record of is counted and named, and no order touches it."""
         cluster = self.cluster(3)
+        cluster.world.run(3.0)  # or the node's first inventory, which is empty, may end after this one
         chunk = cluster.chunks[0]
         held = m.HeldReplica(FileId(77), 0, Generation(5), 10, bytes(32), 3)
         chunk.held = (held,)
