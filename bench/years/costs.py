@@ -22,7 +22,7 @@ from attrs import frozen
 from bench.sides.side import BUCKET
 from bench.years.phantoms import PhantomDfs
 from bench.years.stand_in import Count, read_counts
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.runtime.units import parse_size
 from dfs.test.harness import pause, require
 
@@ -213,7 +213,7 @@ class Jobs:
             (folder := self._saved / "current" / member.parent.name).mkdir(parents=True)
             member.rename(folder / METADATA)
         for folder in self._state():
-            shutil.copytree(folder, self._saved / "state" / folder.name)
+            shutil.copytree(folder, self._saved / "state" / folder.name, ignore=_empty_folders)
         return survivor
 
     def _state(self) -> list[Path]:
@@ -224,7 +224,7 @@ class Jobs:
         """Put the machine back to where the newer files were just stored, with only these saved members."""
         self._side.stop()
         for folder in self._state():
-            shutil.rmtree(folder)
+            _clear(folder)
         shutil.copytree(self._saved / "state", self._side.cluster.folder, dirs_exist_ok=True)
         for member in members:
             member.rename(Path(self._side.cluster.folder, member.parent.name, METADATA))
@@ -246,6 +246,25 @@ class Jobs:
         lost.mkdir()
         self._start()
         self._wait_for(Count.APPENDED, self._sizes.healed)
+
+
+def _empty_folders(parent: str, names: list[str]) -> list[str]:
+    """Those that need no copy, because :func:`_clear` leaves them."""
+    if CHUNKS not in Path(parent).parts:
+        return []
+    return [name for name in names if (path := Path(parent, name)).is_dir() and not any(path.iterdir())]
+
+
+def _clear(folder: Path) -> None:
+    """Remove all that is in it, but the folders for chunks.  A disk has 256, and making them anew takes long."""
+    for path in list(folder.iterdir()):
+        if path.name == CHUNKS:
+            for file in [each for each in path.rglob("*") if not each.is_dir()]:
+                file.unlink()
+        elif path.is_dir():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
 
 
 def measure(sizes: Sizes, memory: int = 0, is_full: bool = True) -> dict[str, Cost]:
