@@ -26,7 +26,7 @@ from dfs.cli.sync import Printer, service_flags, transfer_options
 from dfs.client import logins
 from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client
-from dfs.client.errors import BadRequest, DFSError
+from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, Forbidden
 from dfs.client.folders import under
 from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
@@ -36,6 +36,7 @@ from dfs.client.sync.mirror.options import INTERVAL, SLOWEST, MirrorOptions, Set
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import S3, SCHEME, TransferOptions
+from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
 from dfs.runtime.interfaces import Runtime
@@ -46,7 +47,14 @@ from dfs.runtime.units import format_size
 MAX_TOLD = 10_000
 AGAIN = "run the same command again to continue"
 MAX_KEY_FILE = 4096  # bytes
+REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, VersionMismatch)
+"""After any other error, the mirror may have been added."""
+
 KEEP_KEY = "Copy it to another place now. Without it a restore brings the files, but no users and no keys."
+NEW_KEYS = """The S3 keys of users work as before, and so do those from DFS_ACCESS_KEY or MINIO_ROOT_USER.
+In a new cluster, two kinds of key must be replaced:
+  a `login1:` line: `dfs user key NAME` prints a new one
+  the key that `dfs login --s3` printed for admin: that command prints the new one"""
 EXAMPLES = """examples:
   dfs mirror run NAME s3://backup --profile offsite          a mirror of all buckets
   dfs mirror run NAME s3://backup/photos --profile offsite   to a bucket
@@ -183,7 +191,7 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
     outcome = {"buckets": done.buckets, "users": done.users, "missing": done.missing, "complete": done.is_complete}
     code = printer.tally.finish(title, **outcome)
     if done.is_complete and not options.json:
-        print("Admin's own key and all `login1:` lines are new with this cluster. The other S3 keys work as before.")
+        print(NEW_KEYS)
     return code or int(not done.is_complete)
 
 
@@ -198,26 +206,37 @@ def _read_key(path: str) -> BackupKey:
         raise CommandFailed(f"{path} holds no backup key, or a mistyped one", error.hint, 2) from None
 
 
-def _key_for_new_mirror(path: str, runtime: Runtime) -> BackupKey:
-    """The key in this file, which is made if there is none.  It is on disk before the cluster uses it."""
+def _make_key_file(path: str, runtime: Runtime) -> bool:
+    """Write a new key to this file, unless the file exists.  Returns whether it did.  Raises CommandFailed."""
     try:
         with open(path, "x", encoding="ascii", opener=partial(os.open, mode=0o600)) as file:
             file.write(BackupKey(runtime.entropy(KEY_LENGTH)).line() + "\n")
             file.flush()
             os.fsync(file.fileno())
     except FileExistsError:
-        pass  # a mirror that goes on after a restore keeps its key
+        return False  # a mirror that goes on after a restore keeps its key
     except OSError as error:
         raise CommandFailed(f"cannot write {path}: {error.strerror}", "name another file for the key", 2) from None
-    return _read_key(path)
+    return True
 
 
 async def _add_all(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    key = _key_for_new_mirror(options.backup_key, runtime)
-    await client.mirrors.add_all(options.name, key=key.line(), user=options.user, alarm_after=options.alarm_after)
+    path = options.backup_key
+    is_new = _make_key_file(path, runtime)  # the key is on disk before the cluster uses it
+    key = _read_key(path).line()
+    try:
+        await client.mirrors.add_all(options.name, key=key, user=options.user, alarm_after=options.alarm_after)
+    except REFUSALS:
+        if is_new:  # it opens nothing, and could be taken for the key of a mirror that exists
+            os.unlink(path)
+        raise
+
     text = f"added the mirror {options.name} of all buckets and users; `dfs mirror run` does the copying\n"
-    text += f"The backup key is in {printable(options.backup_key)}. {KEEP_KEY}"
-    return shared.report(options, text, name=options.name, folder=ALL_BUCKETS, backup_key=options.backup_key)
+    if is_new:
+        text += f"A new backup key is in {printable(path)}. {KEEP_KEY}"
+    else:
+        text += f"It uses the backup key that is in {printable(path)} already. Keep a copy in another place."
+    return shared.report(options, text, name=options.name, folder=ALL_BUCKETS, backup_key=path, new_key=is_new)
 
 
 async def exempt(client: Client, options: argparse.Namespace) -> int:

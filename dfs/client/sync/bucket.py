@@ -36,6 +36,7 @@ from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFoun
 from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
 from dfs.client.sync.objects import IN_PARTS, recorded_md5
+from dfs.client.sync.route import RequestFailed
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
@@ -105,6 +106,10 @@ class ServiceFailed(DFSError):
     exit_code = 5
 
 
+class ServerError(ServiceFailed, RequestFailed):
+    """It answered with a status of 5xx, or hung up."""
+
+
 class Unsupported(ServiceFailed):
     """The service does not have this operation."""
 
@@ -125,6 +130,7 @@ BY_CODE: dict[str, type[DFSError]] = {
     "RequestTimeout": Garbled,
     "ClientDisconnect": Garbled,  # R2
     "ConnectionClosed": Garbled,  # Wasabi
+    "SlowDown": ServiceFailed,
     "RequestRateLimitExceeded": ServiceFailed,  # Wasabi, with the status 403
 }
 BY_STATUS: dict[int, type[DFSError]] = {
@@ -133,6 +139,7 @@ BY_STATUS: dict[int, type[DFSError]] = {
     404: FileNotFound,
     429: ServiceFailed,
     501: Unsupported,
+    507: ServiceFailed,  # it is full
 }
 
 UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
@@ -353,7 +360,7 @@ class Service:
         except boto.ClientError as error:
             found, status = error.response.get("Error", {}), error.response["ResponseMetadata"]["HTTPStatusCode"]
             code = found.get("Code") or str(status)
-            kind = BY_STATUS.get(status, ServiceFailed if status >= 500 else Refused)
+            kind = BY_STATUS.get(status, ServerError if status >= 500 else Refused)
             kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
             kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
@@ -363,7 +370,7 @@ class Service:
         except boto.ConnectionError as error:
             raise Unavailable(f"{self.url} does not answer: {error}", f"{ADDRESS}, then run this again") from error
         except BROKEN as error:  # some services hang up on an object that they refuse, so the others are still tried
-            raise ServiceFailed(f"{self.url} did not finish its answer: {error}", "run this again") from error
+            raise ServerError(f"{self.url} did not finish its answer: {error}", "run this again") from error
         except boto.BotoCoreError as error:
             raise Refused(" ".join(str(error).split())) from error
         except DFSError:  # some are a ValueError too

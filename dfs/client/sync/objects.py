@@ -251,11 +251,15 @@ def _described(
     elif "metadata" in holds:
         shown = _without(shown, [META])
 
-    properties = metadata.from_headers(shown).changed(own)
-    properties = evolve(properties, content_type=record.get("type", properties.content_type))
-    if "tags" in holds and not (follows_edits and tags):
-        tags = metadata.tags_of(properties)
-    return metadata.with_tags(properties, tags)
+    properties = metadata.from_headers(shown)
+    if "tags" not in holds or (follows_edits and tags):
+        properties = metadata.with_tags(properties, tags)
+        own = {key: value for key, value in own.items() if not key.startswith(TAG)}
+
+    # A file may have more properties than S3 can give it, so those of the record have only the cluster's limits.
+    properties = evolve(properties.changed(own), content_type=record.get("type", properties.content_type))
+    check_properties(properties)
+    return properties
 
 
 def to_properties(

@@ -27,6 +27,10 @@ SMALLEST_PIECE = 64 << 10
 SMALL = 256 << 10
 
 
+class RequestFailed(DFSError):
+    """The other side failed on one request, and did not say that it is full or busy.  Other names may succeed."""
+
+
 @frozen
 class Route(ABC):
     """Carries out changes in one direction between ``prefix`` in the cluster and another side."""

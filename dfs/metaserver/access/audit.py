@@ -28,6 +28,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import PermissionDenied, Unavailable
 from dfs.protocol.messages import AdmitPerson, FileInfo, IssuedKey, NewKey, NotifyTarget, Operation, RevokeKeys
 from dfs.protocol.messages.audit import AUDIT_PIECES, FILE_HEAD, AuditPage, ReadAudit
+from dfs.protocol.messages.mirrors import GetSealedUsers
 from dfs.protocol.messages.rights import Chunks, Rank, Rights, name_of, on_name
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.rights.actions import action_name
@@ -247,6 +248,8 @@ def describe(row: Rights, request: Any, outcome: object) -> Line:
         line |= {"new_key": key.access_key_id, "session": key.label}
     if row.login and isinstance(request, AdmitPerson):
         line |= {"person": request.person.name, "subject": request.person.subject}
+    if isinstance(request, GetSealedUsers):
+        line |= {"action": "", "names": [], "arguments": {"name": request.name}}
     if row.rank is Rank.ADMIN:
         line["arguments"] = asdict(request, filter=_is_shown, value_serializer=_shown)
     return line

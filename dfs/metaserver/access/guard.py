@@ -28,11 +28,12 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.principals import without_admin
 from dfs.protocol import messages as m
-from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
+from dfs.protocol.errors import BadRequest, DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import Action, Right, table
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.keys import Claim
+from dfs.protocol.messages.mirrors import WHOLE_MIRROR_LEVEL
 from dfs.protocol.messages.permits import LISTINGS
 from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Rank, Rights, name_of
 from dfs.protocol.messages.users import GUEST
@@ -124,6 +125,7 @@ class Guard:
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
         try:
+            _check_level(peer, request)
             answer = await self._serve(caller, row, request, handler)
         except (DFSError, CancelledError) as error:
             if isinstance(error, PermissionDenied) or (row.changes and not isinstance(error, NotLeader)):
@@ -131,7 +133,8 @@ class Guard:
             if isinstance(error, PermissionDenied) and not peer.level:  # older clients would retry an unknown error
                 raise Forbidden(error.message, error.hint) from None
             raise
-        is_logged = row.changes or (self._services.config.audit_reads and list(row.needs(request)))
+        hands_out_users = isinstance(request, m.GetSealedUsers) and isinstance(answer, m.SealedUsers) and answer.piece
+        is_logged = row.changes or hands_out_users or (self._services.config.audit_reads and list(row.needs(request)))
         if is_logged and not isinstance(request, OTHER_HALVES):
             self._note(peer, caller, row, request, answer)
         return answer
@@ -243,6 +246,13 @@ class Guard:
     def _is_gateway(self, caller: Caller) -> bool:
         owner = self._keys.find(caller.key)
         return owner is not None and (owner.admin or owner.gateway)
+
+
+def _check_level(peer: PeerInfo, request: object) -> None:
+    """An older client takes a mirror of all buckets for that of an empty folder, and would replace its catalog."""
+    if isinstance(request, m.MoveMirror) and request.folder == m.ALL_BUCKETS and peer.level < WHOLE_MIRROR_LEVEL:
+        message = f"the mirror {request.name} covers all buckets, which this version of dfs cannot copy"
+        raise BadRequest(message, "upgrade dfs on the machine that runs the mirror")
 
 
 def _check_rank(user: Principal, rank: Rank) -> None:

@@ -26,6 +26,7 @@ RESTORED = (1 << 64) - 1
 ALL_BUCKETS = "*"
 MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
 MAX_WHOLE_MIRRORS = 8
+WHOLE_MIRROR_LEVEL = 8  # the feature level that brought them
 MAX_MIRROR_BUCKETS = 100  # on one page
 MAX_UNPROTECTED = 200  # buckets that one answer names
 

@@ -124,3 +124,9 @@ class ReleasedMirrorTests(StandInCase):
         result = self.document(*run)
         self.assertEqual((result["files"], result["compared_all"]), (1, False))
         self.assertEqual(self.document("mirror", "check", "--quick", *run[2:4])["same"], 2)
+
+        # It would copy nothing, report success, and replace the catalog at the target.
+        self.dfs("mirror", "add", "all", "--all", "--backup-key", Path(self.folder, "backup.key").as_posix())
+        with released_command(self, RELEASE_0_5_0):
+            self.assertIn("upgrade dfs", self.dfs("mirror", "run", "all", "s3://backup/all", "--once", code=1))
+        self.assertNotIn("all/.dfs-mirror.json", self.service.objects())

@@ -6,6 +6,7 @@ missing if the bucket is gone.  NARROWED says that its public access was left ou
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from attrs import evolve
@@ -22,6 +23,11 @@ from dfs.protocol.messages.public import PublicBlock
 
 STORED, NARROWED = "stored", "narrowed"
 STORED_CODEC = Codec(Stored, version=1)
+
+PUBLIC_ROWS = (table.POLICY, table.ACL, table.BLOCK)
+FIRST_ROWS = tuple(row for row in SETTINGS if not row.is_set_last and row not in PUBLIC_ROWS)
+LAST_ROWS = (*(row for row in SETTINGS if row.is_set_last), *PUBLIC_ROWS)
+RISKY_ROWS = (table.LIFECYCLE, table.POLICY, table.ACL)  # they show or delete files
 
 
 def document_of(stored: Stored, folder: str) -> dict[str, Any]:
@@ -59,28 +65,49 @@ async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplie
     """Set what must hold before the first file arrives.  Raises DFSError."""
     own = await Stored.read(client, folder)
     public, own_public = saved.settings.public, own.settings.public
-    if table.POLICY.get(saved) and table.POLICY.get(own) not in (None, table.POLICY.get(saved)):
+    own_policy, denials = table.POLICY.get(own), _denials_of(public.policy)
+    if table.POLICY.get(saved) and own_policy not in (None, table.POLICY.get(saved), table.granted_by(denials)):
         raise FileExists("a bucket of this name has another policy", "remove that policy, and restore again")
 
     # A policy may be stored that a block keeps out of force.  It must not be in force for a moment.
     if in_force := public.block & (PublicBlock.ACLS | PublicBlock.POLICIES) & ~own_public.block:
         await client.users.set_public_block(folder, own_public.block | in_force)
+    # Denials also limit users, so they hold from the first file.
+    if denials.statements and own_policy is None:
+        await client.users.set_public_policy(folder, denials)
     # The default lock comes last, or each file would get a new one in place of its own.
     if saved.settings.locking is not None and own.settings.locking is None:
         await client.versions.enable(folder)
         await client.versions.set_locking(folder, m.Locking(longest_ms=saved.settings.locking.longest_ms))
         own = await Stored.read(client, folder)
-    return await _set_rows(client, folder, saved, own, is_last=False)
+    return await _set_rows(client, folder, saved, own, FIRST_ROWS)
 
 
-async def set_last(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
-    """Set what would have acted on the files as they arrived.  Raises DFSError."""
-    return await _set_rows(client, folder, saved, await Stored.read(client, folder), is_last=True)
+def _denials_of(policy: m.PublicPolicy) -> m.PublicPolicy:
+    denials = tuple(each for each in policy.statements if each.denies)
+    return policy if denials == table.granted_by(policy) else m.PublicPolicy(statements=denials)
 
 
-async def _set_rows(client: BaseClient, folder: str, saved: Stored, own: Stored, is_last: bool) -> NotApplied:
+async def set_last(
+    client: BaseClient, folder: str, saved: Stored, left_out: Sequence[BucketSetting] = ()
+) -> NotApplied:
+    """Set what would have acted on the files as they arrived, and then the public access.  Raises DFSError."""
+    rows = [row for row in LAST_ROWS if row not in left_out]
+    return await _set_rows(client, folder, saved, await Stored.read(client, folder), rows)
+
+
+async def risky_rows(client: BaseClient, folder: str, saved: Stored) -> list[BucketSetting]:
+    """The settings that :func:`set_last` would give the bucket, and that show or delete its files."""
+    own = await Stored.read(client, folder)
+    differing = (row for row in RISKY_ROWS if row.get(saved) not in (None, row.get(own)))
+    return [row for row in differing if not _is_own(row, row.get(own))]
+
+
+async def _set_rows(
+    client: BaseClient, folder: str, saved: Stored, own: Stored, rows: Sequence[BucketSetting]
+) -> NotApplied:
     rest = NotApplied()
-    for row in (each for each in SETTINGS if each.is_set_last == is_last):
+    for row in rows:
         wanted, present = row.get(saved), row.get(own)
         if wanted is None or wanted == present or (row is table.REDUNDANCY and wanted.automatic):
             continue
@@ -100,7 +127,7 @@ async def _set_rows(client: BaseClient, folder: str, saved: Stored, own: Stored,
 
 def _is_own(row: BucketSetting, present: Any) -> bool:
     """Whether an admin has given the new bucket this value, and not an earlier step of the restore or `dfs serve`."""
-    if present is None or row is table.BLOCK:
+    if present is None or row in (table.POLICY, table.BLOCK):  # set_first has refused another policy
         return False
     if row is table.LOCKING:
         return bool(present.mode)

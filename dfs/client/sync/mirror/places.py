@@ -208,10 +208,11 @@ class BucketPlace:
         return ToBucket(client, use.transfer, use.runtime, prefix, self.bucket, limit=use.limit, budget=budget)
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
-        from dfs.client.sync.s3 import FromBucket
+        from dfs.client.sync.s3 import FromMirror
 
         use = self.setup
-        return FromBucket(client, use.transfer, use.runtime, prefix, self.bucket, budget=use.route_budget())
+        budget = use.route_budget()
+        return FromMirror(client, use.transfer, use.runtime, prefix, self.bucket, budget=budget, warn=use.observer.warn)
 
 
 Place = FolderPlace | BucketPlace

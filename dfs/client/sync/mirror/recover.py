@@ -53,6 +53,19 @@ class Recovered:
         return self.time_ms is not None and not self.missing
 
 
+@frozen
+class Fetched:
+    """
+    :ivar failures: how many files could not be copied.
+    :ivar missing: the copy lacks at least so many files.
+    :ivar others: how many files of the folder are not those of the copy.
+    """
+
+    failures: int
+    missing: int
+    others: int
+
+
 class Inventory:
     """Compares a copy with what its mirror recorded."""
 
@@ -224,17 +237,18 @@ async def restore(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
-        failures, missing = await fetch(client, place, prefix, state, force, observer.progress)
-        if not failures:  # a quota or a rule of expiry could hinder the next try
+        fetched = await fetch(client, place, prefix, state, force, observer.progress)
+        if not fetched.failures:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)
-    return _recovered(place, state, missing)
+    return _recovered(place, state, fetched.missing)
 
 
 async def fetch(
     client: BaseClient, place: Place, prefix: str, state: State, force: bool, progress: Observer
-) -> tuple[int, int]:
-    """Copy the files that the folder lacks.  Returns how many failed, and how many the copy lacks at least."""
-    observer, failures = place.setup.observer, 0
+) -> Fetched:
+    """Copy the files that the folder lacks.  It deletes nothing."""
+    observer = place.setup.observer
+    failures = others = 0
 
     def ended(end: Ended) -> None:
         nonlocal failures
@@ -242,11 +256,15 @@ async def fetch(
         observer.ended(end)
 
     async def wanted(steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        nonlocal others
         async for step in steps:
             assert isinstance(step, Change)
-            if step.action == "same":
+            if step.action == "delete":
+                others += census.is_file(step.path)
+            elif step.action == "same":
                 ended(Ended(prefix + step.path, "", step.entry.size, True, None))
             elif step.former and not force:
+                others += census.is_file(step.path)
                 taken = FileExists("another file has this name", "--force replaces it")
                 ended(Ended(prefix + step.path, "", 0, False, taken))
             else:
@@ -254,6 +272,6 @@ async def fetch(
 
     route, inventory = place.route_to(client, prefix), Inventory(state)
     stored = partial(stored_listing, client, prefix)
-    steps = comparison(route, lambda: inventory.count(place.listing()), stored, False).changes()
+    steps = comparison(route, lambda: inventory.count(place.listing()), stored, delete=True).changes()
     await route.transfer(wanted(steps), ended, progress)
-    return failures, inventory.missing()
+    return Fetched(failures, inventory.missing(), others)

@@ -1,14 +1,15 @@
 """The restore of a whole mirror's target into a new cluster.
 
 The order keeps everybody within their former rights, wherever it is interrupted: first the cluster is closed to
-guests; each bucket gets its policy before its files, and its locks after them; the keys of the users come last.
+guests; each bucket gets its denials, its files, their locks, and then its public access; the keys of users come last.
 
-Each step looks at what is there, so the command can be repeated.  Once all settings and users are back, the cluster
-notes that.  Later runs then only fetch files, and so never undo what an admin has changed since.
+Each step looks at what is there, so the command can be repeated.  Once the users are back, the cluster notes that, and
+which buckets still lack settings.  Later runs leave the users and the other settings as an admin has changed them.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator
 from contextlib import suppress
 
@@ -38,15 +39,16 @@ from dfs.client.sync.mirror.recover import fetch
 from dfs.client.sync.mirror.restore_users import UserRestore, without_ended_keys
 from dfs.client.sync.mirror.settings import NotApplied, check_exposure
 from dfs.client.sync.mirror.state import State
-from dfs.client.sync.mirror.views import BucketView, saved_lock
+from dfs.client.sync.mirror.views import BucketView, may_have_lost_lock, saved_lock
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
-from dfs.protocol.values import Lock
+from dfs.protocol.values import Lock, LockMode
 from dfs.runtime.errors import CommandFailed, UsageError
 
 BUCKETS_AT_ONCE = 4
 LOCK_MARGIN_MS = 5000  # a retention that ends sooner might have ended when the cluster gets it
-NOTE = "restored "  # and the id of the former cluster: the subject of the note that settings and users are back
+NOTE = "restored "  # and the id of the former cluster: the subject of the note that the users are back
+UNFINISHED = "unrestored "  # and that id, and a hash of a bucket's name: of the note that the bucket lacks settings
 
 
 async def restore_all(
@@ -77,7 +79,7 @@ class _Restore:
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
         self._was_configured = self._has_targets = False
-        self._lacks_settings = False
+        self._unfinished: set[str] = set()  # the subjects of those notes
         self._buckets = self._versioned = self._failures = self._missing = 0
 
     async def run(self, key: BackupKey | None) -> RestoreResult:
@@ -87,7 +89,7 @@ class _Restore:
         users = None if saved is None or self._was_configured else UserRestore(client, saved, self._observer)
         if users is not None:
             await users.bring_targets()
-        self._has_targets = key is not None
+        self._has_targets = key is not None or self._was_configured
 
         async def folders() -> AsyncIterator[str]:
             for folder in catalog.buckets:
@@ -103,7 +105,7 @@ class _Restore:
         if users is not None:
             await users.bring_users()
             self._failures += users.failures
-            if not users.failures and not self._lacks_settings:
+            if not users.failures:
                 await client.users.set_import_note(NOTE + self._state.cluster, "done")
         elif not self._was_configured and (catalog.has_users or catalog.has_keys):
             hint = "run the same command with --backup-key FILE, or add them again with `dfs user add`"
@@ -143,10 +145,9 @@ class _Restore:
             self._copy_lies_in = site.top_folder
 
         self._was_configured = self._state.cluster in await client.users.import_notes(NOTE)
+        self._unfinished = {UNFINISHED + each for each in await client.users.import_notes(UNFINISHED)}
         if self._was_configured:
-            self._observer.warn(
-                "an earlier run has restored the settings and the users, so this one fetches only files"
-            )
+            self._observer.warn("the users and settings that an earlier run has restored stay as they are now")
             return
         if catalog.is_protected and not access.protected:
             await client.users.protect()
@@ -162,10 +163,26 @@ class _Restore:
         except (Unavailable, ClusterFull):
             raise
         except DFSError as error:
-            self._lacks_settings = True
             self._fail(title_of(folder), error)
         except CommandFailed as error:
             self._fail(title_of(folder), DFSError(error.message, error.hint))
+        else:
+            return
+        if not self._was_configured:
+            await self._note_unfinished(folder, True)
+
+    def _subject_of(self, folder: str) -> str:
+        return f"{UNFINISHED}{self._state.cluster} {hashlib.sha256(ascii(folder).encode()).hexdigest()}"
+
+    async def _note_unfinished(self, folder: str, is_unfinished: bool) -> None:
+        """Store whether a later run must give the bucket its settings."""
+        subject = self._subject_of(folder)
+        if is_unfinished and subject not in self._unfinished:
+            await self._client.users.set_import_note(subject, "yes")
+            self._unfinished.add(subject)
+        elif not is_unfinished and subject in self._unfinished:
+            await self._client.users.set_import_note(subject, "")
+            self._unfinished.remove(subject)
 
     async def _copy_of(self, folder: str) -> tuple[Place, State]:
         """Raises CommandFailed if the target has no usable copy of the bucket."""
@@ -191,7 +208,9 @@ class _Restore:
         saved = exact_settings.stored_in(state.settings) or Stored()
 
         is_new = bool(folder) and not await client.folders.exists(folder)
-        gets_settings = is_new or not self._was_configured
+        if is_new and self._was_configured:
+            await self._note_unfinished(folder, True)
+        gets_settings = not self._was_configured or self._subject_of(folder) in self._unfinished
         await check_exposure(client, folder, state.settings)
         if is_new:
             with suppress(FileExists):
@@ -206,35 +225,69 @@ class _Restore:
             self._meter.advance(now.done - done)
             done = now.done
 
-        failures, missing = await fetch(client, place, folder, state, self._force, progress)
-        self._failures += failures
+        fetched = await fetch(client, place, folder, state, self._force, progress)
+        self._failures += fetched.failures
         self._buckets += bool(folder)
         self._versioned += saved.settings.versioning is not m.Versioning.OFF
-        self._name_gaps(folder, state, missing)
+        self._name_gaps(folder, state, fetched.missing)
 
-        if saved.settings.locking is not None:
-            await for_each(self._setup.runtime.reactor, client.list(folder), self._lock, self._setup.transfer.at_once)
+        unlocked = 0 if saved.settings.locking is None else await self._lock_files(folder)
         if gets_settings:
-            if saved.notifications and not self._has_targets:
-                saved = evolve(saved, notifications=())
-                self._fail(f"the event rules of {folder}", DFSError("their targets are saved under the backup key"))
-            self._name_rest(folder, await exact_settings.set_last(client, folder, saved))
+            await self._finish_settings(folder, saved, fetched.others, unlocked)
+
+    async def _finish_settings(self, folder: str, saved: Stored, others: int, unlocked: int) -> None:
+        """Give a bucket its last settings.  Nothing opens or expires files that are not the backup's, or lack a lock.
+        Raises DFSError, also if a setting was left out for that reason."""
+        if saved.notifications and not self._has_targets:
+            saved = evolve(saved, notifications=())
+            self._fail(f"the event rules of {folder}", DFSError("their targets are saved under the backup key"))
+        left_out = await exact_settings.risky_rows(self._client, folder, saved) if others or unlocked else []
+        self._name_rest(folder, await exact_settings.set_last(self._client, folder, saved, left_out))
+
+        lacks = f"it does not get its {' and '.join(row.title for row in left_out)}"
+        if left_out and others:
+            message = f"{lacks}, because it has {count(others, 'file')} that the backup does not have"
+            raise FileExists(message, "move those files away and restore again, or change the settings yourself")
+        if left_out:
+            raise DFSError(f"{lacks}, because the lock of {count(unlocked, 'file')} is missing", "restore again")
+        await self._note_unfinished(folder, False)
+
+    async def _lock_files(self, folder: str) -> int:
+        """Give the files of a bucket their locks.  Returns for how many that failed."""
+        failures = 0
+
+        async def lock(info: m.FileInfo) -> None:
+            nonlocal failures
+            try:
+                await self._lock(info)
+            except Unavailable:
+                raise
+            except DFSError as error:
+                failures += 1
+                self._fail(f"the lock of {info.name}", error)
+
+        await for_each(self._setup.runtime.reactor, self._client.list(folder), lock, self._setup.transfer.at_once)
+        return failures
 
     async def _lock(self, info: m.FileInfo) -> None:
-        """Give a file the lock that it had, as far as that has not ended and the file has none."""
+        """Give a file the lock that it had, unless that has ended or its own is as strong.  Raises DFSError."""
         try:
-            saved, present = saved_lock(info) or Lock(), info.lock or Lock()
-            is_running = saved.mode and saved.until_ms > self._setup.runtime.wall_time() * 1000 + LOCK_MARGIN_MS
-            retention = m.Retention(saved.mode, saved.until_ms) if is_running and not present.mode else None
-            legal_hold = True if saved.legal_hold and not present.legal_hold else None
-            if retention or legal_hold:
-                await self._client.versions.set_lock(info.name, retention=retention, legal_hold=legal_hold)
-        except Unavailable:
-            raise
-        except DFSError as error:
-            self._fail(f"the lock of {info.name}", error)
+            saved = saved_lock(info) or Lock()
         except ValueError:
-            self._fail(f"the lock of {info.name}", DFSError("it is damaged in the copy", "set it with `dfs lock`"))
+            raise DFSError("it is damaged in the copy", "set it with `dfs lock`") from None
+        if may_have_lost_lock(info):
+            message = f"{info.name} may have lost a lock, because its properties leave no space to save one"
+            self._observer.warn(message, "if it had one, set it with `dfs lock`")
+
+        # A file that comes in a later run has got the bucket's default lock.
+        present = info.lock or Lock()
+        is_running = saved.mode and saved.until_ms > self._setup.runtime.wall_time() * 1000 + LOCK_MARGIN_MS
+        is_stronger = saved.mode > present.mode or saved.until_ms > present.until_ms
+        retention = m.Retention(saved.mode, saved.until_ms) if is_running and is_stronger else None
+        legal_hold = True if saved.legal_hold and not present.legal_hold else None
+        if retention or legal_hold:
+            bypass = retention is not None and present.mode is LockMode.GOVERNANCE
+            await self._client.versions.set_lock(info.name, retention=retention, legal_hold=legal_hold, bypass=bypass)
 
     def _name_gaps(self, folder: str, state: State, missing: int) -> None:
         title, warn = title_of(folder), self._observer.warn

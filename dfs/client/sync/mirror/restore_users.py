@@ -131,16 +131,23 @@ class UserRestore:
         try:
             await self._client.mirrors.restore_account(account.user, account.terms, key)
         except FileExists:
-            if not await self._is_first_key(account, key):
+            access_key = key.info.access_key
+            if not await self._is_first_key(account, access_key):
                 raise
+            if not await self._has_secret(key):
+                message = f"admin's access key {access_key} keeps its new secret, so the former one does not work"
+                self._observer.warn(message, "to change that, start `dfs serve` with the former one in its environment")
 
-    async def _is_first_key(self, account: SavedAccount, key: m.SavedKey) -> bool:
-        """Whether admin has these S3 keys already, as `dfs serve` gives them from its environment."""
-        if account.user == m.ADMIN and key.info.access_key:
-            with suppress(PermissionDenied):
-                return await self._client.users.has_secret(
-                    key.info.access_key, key.chosen_secret.decode(errors="replace")
-                )
+    async def _is_first_key(self, account: SavedAccount, access_key: str) -> bool:
+        """Whether admin has this access key already, as `dfs serve` gives it from its environment."""
+        if account.user != m.ADMIN or not access_key:
+            return False
+        admins = (each for each in await self._client.users.list() if each.user == m.ADMIN)
+        return any(key.access_key == access_key for admin in admins for key in admin.keys)
+
+    async def _has_secret(self, key: m.SavedKey) -> bool:
+        with suppress(PermissionDenied):
+            return await self._client.users.has_secret(key.info.access_key, key.chosen_secret.decode(errors="replace"))
         return False
 
     async def _bring_provider(self, saved: m.Registration) -> None:

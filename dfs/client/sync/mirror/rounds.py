@@ -7,7 +7,8 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
   That a listing lacks it is never enough.  Nor is a record from before the target's first round.
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
-- A name that the target refuses is *owed*: the state remembers it, and the round goes on.
+- A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
+  down as a whole does not take that state, so its round does not finish.
 - Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are judged by themselves.
 """
 
@@ -40,6 +41,7 @@ from dfs.client.sync.mirror import census
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.places import Place, comparison, stored_entry
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
+from dfs.client.sync.route import RequestFailed
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
 from dfs.runtime.locks import Semaphore
 
@@ -212,7 +214,8 @@ class Round:
         if isinstance(error, Fenced):  # all further changes would be refused too
             raise error
         self._setup.observer.failed(self._folder + path, error)
-        if isinstance(error, BadRequest | Forbidden | ChunkUnreadable) and not isinstance(error, ChunkUnreachable):
+        concerns_the_name = isinstance(error, BadRequest | Forbidden | ChunkUnreadable | RequestFailed)
+        if concerns_the_name and not isinstance(error, ChunkUnreachable):
             self._owe(path, size)
         else:
             self.obstacle = self.obstacle or error

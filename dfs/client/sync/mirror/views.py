@@ -16,10 +16,13 @@ from dfs.client.folders import Folder
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_metadata import properties_of
 from dfs.protocol.messages import FileInfo, MirrorLag
-from dfs.protocol.values import Lock, LockMode, check_properties
+from dfs.protocol.values import MAX_OWN, MAX_PROPERTIES, Lock, LockMode, check_properties, length_of
 
 LOCK = "dfs.lock"
 """The property in which a copy has the lock of its file: the mode, the end in ms, and 1 for a legal hold."""
+
+SPARE_BYTES = 256  # for LOCK, and for the checksum and the ETag, which a copy may lack
+SPARE_PROPERTIES = 2
 
 
 def saved_lock(info: FileInfo) -> Lock | None:
@@ -28,6 +31,13 @@ def saved_lock(info: FileInfo) -> Lock | None:
         return None
     mode, until_ms, legal_hold = map(int, text.split())
     return Lock(LockMode(mode), until_ms, bool(legal_hold))
+
+
+def may_have_lost_lock(info: FileInfo) -> bool:
+    """Whether a restored file has no saved lock, and so many properties that one may not have fitted."""
+    properties = properties_of(info)
+    has_many = len(properties.own) + SPARE_PROPERTIES >= MAX_OWN
+    return not properties.get(LOCK) and (has_many or length_of(properties) + SPARE_BYTES > MAX_PROPERTIES)
 
 
 def _with_lock_property(info: FileInfo) -> FileInfo:

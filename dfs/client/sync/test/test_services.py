@@ -23,7 +23,7 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions
 from dfs.client.sync.test import services
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn, Stored
-from dfs.protocol.values import TAG, Properties
+from dfs.protocol.values import MAX_OWN, TAG, Properties
 from dfs.runtime.errors import CommandFailed
 
 PART = 1000
@@ -263,6 +263,23 @@ class ProfileTests(ServiceCase):
         stored["p/gone"].headers[objects.EXTRA] = stored["p/gone"].headers[objects.EXTRA].replace("mode=", "mode=1")
         self.assertEqual(self.sync(TARGET, "dfs:c"), [{"kept", STATE}, {"old", "gone"}])
 
+    def test_lost_record(self):
+        """A restore brings the bytes of an object that has lost its record, and names it."""
+        self.serve(AMAZON)
+        self.run_once()
+        del self.service.objects()["p/old"].headers[objects.EXTRA]
+        self.mirror(f"restore {TARGET} dfs:b")
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+        self.assertEqual(re.findall(r"([\w/]+) may lack its", self.out.getvalue() + self.errors.getvalue()), ["b/old"])
+
+    def test_full_properties(self):
+        """A file comes back although no further property fits."""
+        self.serve(AMAZON)
+        self.store({"full": (b"x", {f"k{number}": "v" for number in range(MAX_OWN)})})
+        self.run_once()
+        self.assert_restores()
+        self.assert_restores()
+
     def test_objects_of_0_5_0(self):
         """They are not copied again, and come back with their tags and headers, also if the service unpacks them."""
         self.store({"packed": (PACKED, {f"{S3}content-encoding": "gzip"} | TAGGED)})
@@ -343,6 +360,33 @@ class BadAnswerTests(ServiceCase):
             self.assertEqual(content, source[path][0], plan.get(f"p/{path}"))
             if path in sound or plan[f"p/{path}"][1][0] != objects.EXTRA:  # without it, the object is like any other
                 self.assertEqual(essence, source[path][1], plan.get(f"p/{path}"))
+
+    def fail_writes(self, path, answer):
+        def tamper(request, sound):
+            if (request.method, request.key) != ("PUT", f"p/{path}"):
+                return sound
+            del self.service.buckets["backup"][request.key]
+            return answer
+
+        self.service.tamper = tamper
+
+    def test_lasting_error_of_one_name(self):
+        """The round finishes without that name, and a later one brings it.  At a full service nothing is deleted."""
+        self.serve(AMAZON)
+        self.run_once()
+        self.put("odd name")
+        self.delete("gone")
+        for status, code in (507, "XMinioStorageFull"), (503, "SlowDown"), (403, "QuotaExceeded"):
+            self.fail_writes("odd name", services.error(status, code))
+            self.assertEqual(self.attempt(f"run m {TARGET} --once"), 5)
+            self.assertIn("p/gone", self.service.objects())
+
+        self.fail_writes("odd name", services.error(500, "InternalError"))
+        result = self.run_once(1)
+        self.assertEqual((result["finished"], result["refused"], result["deleted"]), (True, 1, 1))
+        self.service.tamper = lambda request, answer: answer
+        self.run_once()
+        self.assert_restores()
 
     def test_state_needs_no_header(self):
         """A round ends although the answer with its state lacks any one header."""

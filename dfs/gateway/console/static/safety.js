@@ -40,7 +40,7 @@ function page({ verdict, picture, mirrors, no_backup, events = [], stale }, what
       !stale && h("p.soft", {}, prose(picture.metadata)),
     ]),
     h("div.aside", {},
-      no_backup && section("No backup", no_backup.buckets, noBackup(no_backup)),
+      no_backup && section("No backup", no_backup.buckets, noBackup(no_backup, mirrors)),
       section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map(mirror))),
       section("Lately", events, facts(events.map((event) => [clock(event.at), event.text])))));
 }
@@ -64,7 +64,8 @@ function advice({ text, reason, command, link }) {
 const MAX_NAMED = 8;
 
 /** The largest buckets that have no finished backup. Each links to its settings, where it can be marked. */
-function noBackup({ buckets, more }) {
+function noBackup({ buckets, more }, mirrors) {
+  const canAddMirror = session.admin && !mirrors.some((each) => each.folder === "*");
   const largest = [...buckets].sort((one, other) => other.bytes - one.bytes);
   const others = largest.slice(MAX_NAMED), over = more ? "over " : "";
   const title = (folder) => (folder ? h("a", { href: settingsLink(folder) }, named(folder)) : "Files outside buckets");
@@ -72,8 +73,8 @@ function noBackup({ buckets, more }) {
     largest.slice(0, MAX_NAMED).map(({ folder, bytes }) => h("p", {}, title(folder), ` ${size(bytes)}`)),
     others.length > 0 && h("p.soft", {},
       `And ${over}${others.length} more, with ${over}${size(others.reduce((sum, each) => sum + each.bytes, 0))}.`),
-    h("p.soft", {}, "An admin backs up all buckets and users with one mirror:"),
-    copyable("dfs mirror add cloud --all --backup-key backup.key"));
+    canAddMirror && h("p.soft", {}, "One mirror backs up all buckets and users:"),
+    canAddMirror && copyable("dfs mirror add cloud --all --backup-key backup.key"));
 }
 
 function mirror({ name, folder, target, state, lag, problem, refused, held_deletes, keeps_past }) {

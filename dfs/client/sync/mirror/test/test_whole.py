@@ -1,19 +1,22 @@
 """A mirror of all buckets between simulated clusters, and its restore into a third one."""
 
 import json
+import re
 from base64 import b64decode, b64encode
 from datetime import UTC, datetime
 from pathlib import Path
 
+from attrs import evolve
 from twisted.internet.defer import CancelledError
 
 from dfs.cli import mirror as command
+from dfs.cli.commands import audit
 from dfs.cli.commands.status import unprotected_lines
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.api import ClientOptions, connect
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
-from dfs.client.errors import BadRequest, Forbidden, Locked, PermissionDenied, PreconditionFailed
+from dfs.client.errors import BadRequest, FileExists, Forbidden, Locked, PermissionDenied, PreconditionFailed
 from dfs.client.results import RoundResult
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync import options as transfers
@@ -27,7 +30,7 @@ from dfs.client.sync.test.test_bucket_settings import SAMPLES
 from dfs.metaserver.tables import unprotected
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey
-from dfs.protocol.values import LockMode
+from dfs.protocol.values import MAX_OWN, LockMode, Properties
 from dfs.simulation.cluster.cluster import SimulatedCluster
 
 RUN = "run all dfs:backup --from source --interval 1"
@@ -250,6 +253,19 @@ class BucketTests(WholeCase):
         self.assertNotIn(login.secret, b64decode(self.top_state()["settings"]["users"]))
         self.assertRaises(PermissionDenied, self.mirror, "run all dfs:other --from site2 --once")
 
+    def test_audit_log(self):
+        """It shows each time that the users left the cluster, and no round that did not fetch them."""
+        self.round()
+        self.put("new")
+        self.round()
+        self.world.run(2)
+
+        async def read():
+            return [line async for line in self.fs.users.audit() if line.get("request") == "GetSealedUsers"]
+
+        (line,) = self.do(read())
+        self.assertRegex(audit._shown(line), "admin .* GetSealedUsers  all  ok$")
+
 
 class SourceTests(WholeCase):
     def test_empty_source(self):
@@ -429,6 +445,119 @@ class RestoreTests(WholeCase):
         self.assertEqual((self.access(self.new), self.files(self.new)), (self.access(self.fs), self.files(self.fs)))
         restored = self.do(Stored.read(self.new, "a/"))
         self.assertEqual(restored.settings.public, self.do(Stored.read(self.fs, "a/")).settings.public)
+
+    def lock_bucket(self, locking):
+        self.do(self.fs.versions.enable("a"))
+        self.do(self.fs.versions.set_locking("a", locking))
+
+    def test_public_access_comes_last(self):
+        """Guests get in only when the locks and the quota are back.  The policy's denials hold from the first file."""
+        self.lock_bucket(m.Locking())
+        self.do(self.fs.versions.set_lock("a/old", legal_hold=True))
+        self.do(self.fs.folders.set_quota("a", 10**6))
+        self.make_users()
+        (denial,) = self.do(self.fs.users.policy("deny")).statements
+        policy = m.PublicPolicy(statements=(denial, evolve(denial, denies=False)))
+        self.do(self.fs.users.set_public_policy("a/", policy, m.Right.ALL))
+        self.round()
+        words, mutate, seen = self.restore_words(), Context.mutate, []
+
+        async def watched(context, *arguments, **options):
+            answer = await mutate(context, *arguments, **options)
+            stored = await Stored.read(self.new, "a/")
+            locks = [info.lock async for info in self.new.list("a/old")]
+            seen.append((stored, locks))
+            return answer
+
+        self.patch(Context, "mutate", watched)
+        self.mirror(words)
+        for stored, locks in seen:
+            if locks:
+                self.assertIn(denial, stored.settings.public.statements)
+            if stored.settings.public.rules("a/"):
+                self.assertEqual((stored.quota, [bool(each) for each in locks]), (10**6, [True]))
+        self.assertEqual(seen[-1][0].settings.public, self.do(Stored.read(self.fs, "a/")).settings.public)
+
+    def test_bucket_with_other_files(self):
+        """The files that a bucket has already become neither public nor subject to the backup's expiry."""
+        self.do(self.fs.users.set_public("a/", m.Right.READ))
+        self.do(table.LIFECYCLE.set(self.fs, "a/", SAMPLES[table.LIFECYCLE]))
+        self.round()
+        words = self.restore_words()
+        self.do(self.new.upload(b"private", "a/diary", replication=1))
+        self.mirror(words, 4)
+        self.assertEqual((self.do(self.new.users.public()), self.do(self.new.folders.expiry("a"))), ([], ()))
+        self.assertIn("1 file that the backup does not have", self.said())
+
+        self.do(self.new.delete("a/diary"))
+        self.mirror(words)
+        self.assertEqual(self.do(Stored.read(self.new, "a/")).expiry, SAMPLES[table.LIFECYCLE])
+        self.assertEqual(self.do(self.new.users.public()), self.do(self.fs.users.public()))
+
+    def test_bucket_that_failed(self):
+        """A later run gives it its settings, also if it exists by then, and leaves those of the others alone."""
+        self.put("x", folder="b/")
+        for folder in ("a", "b"):
+            self.do(self.fs.folders.set_quota(folder, 10**6))
+        self.round()
+        state = self.do(self.far.read("backup/a/" + STATE))
+        self.write_at_target("a/" + STATE, b"junk")
+        self.restore(1)
+        self.do(self.new.folders.make("a"))
+        self.do(self.new.folders.set_quota("b", None))
+        self.write_at_target("a/" + STATE, state)
+        self.restore()
+        self.assertEqual([self.do(Stored.read(self.new, each)).quota for each in ("a/", "b/")], [10**6, None])
+
+    def test_late_file_gets_its_own_lock(self):
+        """A file that comes in a later run does not keep the bucket's weaker default lock."""
+        self.lock_bucket(m.Locking(LockMode.GOVERNANCE, 10**8))
+        until_ms = int(self.host.runtime.wall_time() * 1000) + 10**9
+        self.do(self.fs.versions.set_lock("a/old", retention=m.Retention(LockMode.COMPLIANCE, until_ms)))
+        self.round()
+        self.do(self.far.rename("backup/a/old", "backup/away"))
+        self.restore(1)
+        self.do(self.far.rename("backup/away", "backup/a/old"))
+        self.restore()
+        self.assertEqual(self.do(self.new.stat("a/old")).lock, self.do(self.fs.stat("a/old")).lock)
+
+    def test_full_properties(self):
+        """A file whose lock did not fit into its copy is named."""
+        self.lock_bucket(m.Locking())
+        self.put("full", properties=Properties().changed({f"k{number}": "v" for number in range(MAX_OWN)}))
+        self.do(self.fs.versions.set_lock("a/full", legal_hold=True))
+        self.round()
+        self.restore()
+        self.assertEqual(re.findall(r"([\w/]+) may have lost a lock", self.said()), ["a/full"])
+
+    def test_keys_of_admin(self):
+        """The keys that `dfs serve` took from its environment work again, whether or not the new one has them.
+        A secret that the new cluster was given in place of the former one stays."""
+        keys = [("root", "root-secret"), ("former", "former-secret"), ("changed", "first-secret")]
+        for each in keys:
+            self.do(self.fs.users.new_key("admin", s3_keys=each))
+        self.round()
+        words = self.restore_words()
+        keys[2] = ("changed", "second-secret")
+        for each in (keys[0], keys[2]):
+            self.do(self.new.users.new_key("admin", s3_keys=each))
+        self.mirror(words)
+        self.assertEqual(re.findall(r"access key (\w+) keeps", self.said()), ["changed"])
+        self.assertEqual([self.do(self.new.users.has_secret(*each)) for each in keys], [True] * 3)
+
+    def test_lost_key(self):
+        """A refused command leaves no key that opens nothing.  A mirror that is added again seals the users anew."""
+        self.round()
+        Path(self.key_file).unlink()
+        add = f"add all --all --backup-key {self.key_file}"
+        self.assertRaises(FileExists, self.mirror, add)
+        self.assertFalse(Path(self.key_file).exists())
+
+        self.mirror("remove all")
+        self.assertTrue(self.mirror(add)["new_key"])
+        self.assertEqual(self.round()["bytes"], 0)
+        self.restore()
+        self.assertTrue(self.works(self.reader))
 
     def test_wrong_kind_of_copy(self):
         """Each kind of restore names the other one."""
