@@ -139,17 +139,16 @@ async def holding_any(
         if requests[semaphore].called:
             break
 
-    chosen = None
-    try:
-        if not any(request.called for request in requests.values()):
+    if not any(request.called for request in requests.values()):
+        try:
             await cancellable(DeferredList(map(after, requests.values()), fireOnOneCallback=True, consumeErrors=True))
-        chosen = next(semaphore for semaphore, request in requests.items() if request.called)
-    finally:
-        for semaphore, request in requests.items():
-            if not request.called:
-                request.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
-            elif semaphore is not chosen:
-                semaphore.release(count)
+        except Exception:  # not `finally`: the garbage collector would resume the work of a process that has ended
+            _withdraw(requests, count)
+            raise
+
+    chosen = next(semaphore for semaphore, request in requests.items() if request.called)
+    del requests[chosen]
+    _withdraw(requests, count)
 
     try:
         result = await work()
@@ -158,6 +157,15 @@ async def holding_any(
         raise
     chosen.release(count)
     return result
+
+
+def _withdraw(requests: dict[ByteSemaphore, Deferred[None]], count: int) -> None:
+    """Cancel the requests for ``count`` bytes that still wait, and give back what the others got."""
+    for semaphore, request in requests.items():
+        if request.called:
+            semaphore.release(count)
+        else:
+            request.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
 
 
 def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:

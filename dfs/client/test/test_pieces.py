@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from dfs.client.concurrency import at_most, cancel_all, cancellable, gather
+from dfs.client.concurrency import ByteSemaphore, at_most, cancel_all, cancellable, gather, holding_any
 from dfs.client.context.session import IDLE_MS, Session
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.receive import HIGH_WATER, ChunkSink, Expected
@@ -99,6 +99,43 @@ class ConcurrencyTests(SynchronousTestCase):
         waiting = Deferred.fromCoroutine(coroutine)
         coroutine.close()
         self.assertNoResult(waiting)
+
+
+class HoldingAnyTests(SynchronousTestCase):
+    """Work waits for two semaphores that are both taken."""
+
+    def setUp(self) -> None:
+        self.semaphores = [ByteSemaphore(10), ByteSemaphore(10)]
+        for semaphore in self.semaphores:
+            self.successResultOf(semaphore.acquire(6))
+        self.work: Deferred[str] = Deferred()
+        self.coroutine = holding_any(self.semaphores, 5, self.do_work)
+        self.holding = Deferred.fromCoroutine(self.coroutine)
+        self.behind = [semaphore.acquire(4) for semaphore in self.semaphores]
+
+    async def do_work(self) -> str:
+        return await self.work
+
+    def test_first_that_gives(self) -> None:
+        """The request to the other one is withdrawn, and the bytes go back after the work."""
+        self.semaphores[1].release(6)
+        self.assertEqual([each.called for each in self.behind], [True, True])
+        rest = self.semaphores[1].acquire(6)
+        self.assertNoResult(rest)
+        self.work.callback("done")
+        self.assertEqual(self.successResultOf(self.holding), "done")
+        self.successResultOf(rest)
+
+    def test_cancelled(self) -> None:
+        self.holding.cancel()
+        self.failureResultOf(self.holding, CancelledError)
+        self.assertEqual([each.called for each in self.behind], [True, True])
+
+    def test_closed(self) -> None:
+        """The collector closes the coroutines of a simulated process that was killed.  That resumes none of them."""
+        self.coroutine.close()
+        self.assertNoResult(self.holding)
+        self.assertEqual([each.called for each in self.behind], [False, False])
 
 
 class SessionTests(SynchronousTestCase):
