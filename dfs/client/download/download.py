@@ -263,11 +263,13 @@ async def stream_chunks(
             if not coming and len(ahead) < parallel and (part := await chunks.take()) is not None:
                 coming.extend(_portions(part[1], memory))
             if coming and has_room(coming[0].length):
-                ahead.append((coming[0].length, Deferred.fromCoroutine(load(coming.popleft()))))
+                wanted = coming.popleft()
                 if borrow is not None and not has_begun:
                     # The first read has the disks to itself, and streams that begin together all find memory for it.
-                    ahead[0] = ahead[0][0], succeed(await ahead[0][1])
+                    ahead.append((wanted.length, succeed(await load(wanted))))
                     has_begun = True
+                else:
+                    ahead.append((wanted.length, Deferred.fromCoroutine(load(wanted))))
             elif ahead:
                 await write(await ahead.popleft()[1])
             else:
