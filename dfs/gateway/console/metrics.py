@@ -25,13 +25,13 @@ from dfs.gateway.unknown_proxies import UnknownProxies
 from dfs.gateway.upload_waits import UploadWaits
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import Outage, ReportGateway, SpaceSample
+from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, REPORT_INTERVAL
 from dfs.runtime.address import Address
 from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
 from dfs.runtime.ticker import Ticker
 
-INTERVAL = 1.0
-REPEAT_AFTER = 3.5  # seconds after which a report is sent although it has no news; the leader misses it after 10
+REPEAT_AFTER = IDLE_REPORT_INTERVAL - REPORT_INTERVAL / 2  # half a tick early, or the tick that is due could miss it
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
 SPACE_WAIT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
 FAREWELL = 1.0  # seconds that a stop waits for the leader
@@ -47,7 +47,7 @@ class Reporter:
         self.name = self._url = self._local_url = ""
         self._reporting: Deferred[None] | None = None
         self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
-        self._ticker = Ticker(services.runtime.reactor, INTERVAL, self._tick, "metrics")
+        self._ticker = Ticker(services.runtime.reactor, REPORT_INTERVAL, self._tick, "metrics")
         self._delivered: ReportGateway | None = None  # the last one that the leader has, without its uptime
         self._delivered_at = 0.0
         self._proxies = UnknownProxies(services.runtime.reactor.seconds)

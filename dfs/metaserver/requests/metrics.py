@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.metaserver.cluster.traffic import Traffic
 from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
@@ -21,7 +23,7 @@ from dfs.protocol.messages import (
     ProblemKind,
     ReportGateway,
 )
-from dfs.protocol.messages.metrics import MAX_GATEWAYS, MAX_PROXIES, GatewayInfo
+from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, MAX_GATEWAYS, MAX_PROXIES, REPORT_INTERVAL, GatewayInfo
 from dfs.protocol.messages.trends import SPACE_HOURS, GetTrends, RecordSpace, SpaceSample, Trends
 from dfs.protocol.values import NodeState
 
@@ -40,6 +42,15 @@ def _proxy_alarms(reports: list[ReportGateway]) -> dict[str, str]:
     return {"": f"requests come through a proxy that is not named; if it is yours, start dfs with `{flag}`"}
 
 
+def _aged(report: ReportGateway, age: float) -> ReportGateway:
+    """A report with its uptime moved on by the time for which the gateway has had no news.
+
+    Rates are taken between two uptimes.  Without this, an idle gateway would have none instead of zero."""
+    unchanged_for = max(0.0, min(age, IDLE_REPORT_INTERVAL) - REPORT_INTERVAL)
+    uptime_ms = report.metrics.uptime_ms + int(1000 * unchanged_for)
+    return evolve(report, metrics=evolve(report.metrics, uptime_ms=uptime_ms))
+
+
 class MetricsRequests:
     """
     Handles the requests for metrics and trends, and the reports of gateways.
@@ -56,8 +67,10 @@ class MetricsRequests:
         self._traffic = Traffic()
 
     async def metrics(self, _: GetMetrics) -> MetaMetrics:
-        reporting = tuple(self._gateways[each.name][1] for each in self.gateways() if not each.is_silent)
-        return MetaMetrics(self.counters.metrics(), reporting)
+        now = self._services.seconds()
+        latest = [self._gateways[each.name] for each in self.gateways() if not each.is_silent]
+        reports = tuple(_aged(report, now - heard) for heard, report in latest)
+        return MetaMetrics(self.counters.metrics(), reports)
 
     async def report_gateway(self, report: ReportGateway) -> Done:
         self._leading()

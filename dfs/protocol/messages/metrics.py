@@ -19,6 +19,11 @@ MAX_GATEWAYS = 24
 MAX_ROUTES = 50
 MAX_PROXIES = 4
 
+REPORT_INTERVAL = 1.0
+"""Seconds between the reports of a gateway whose figures change."""
+IDLE_REPORT_INTERVAL = 4.0
+"""The same while they do not."""
+
 Word = Annotated[str, Text(64)]
 
 

@@ -2,7 +2,7 @@
 
 from dfs.metaserver.requests.test import test_safety
 from dfs.protocol.counters import RequestCounters
-from dfs.protocol.messages import NodeChange, ReportGateway
+from dfs.protocol.messages import GetMetrics, MetaMetrics, NodeChange, ReportGateway
 
 
 class GatewayTests(test_safety.SafetyCase):
@@ -12,6 +12,21 @@ class GatewayTests(test_safety.SafetyCase):
 
     def missed(self):
         return {each["name"] for each in self.do(self.fs.monitor.status())["gateways"]}
+
+    def uptime_ms(self):
+        (report,) = self.do(self.fs._context.ask(GetMetrics(), MetaMetrics)).gateways
+        return report.metrics.uptime_ms
+
+    def test_idle_gateway_ages(self):
+        """Its uptime goes on until the next report is due, so `dfs top` finds rates of zero."""
+        self.report("idle")
+        uptimes = []
+        for seconds in 0.5, 2.0, 3.0, 2.0:
+            self.wait(seconds)
+            uptimes.append(self.uptime_ms())
+        self.assertEqual(uptimes[0], 0)
+        self.assertApproximates(uptimes[1], 1500, 200)
+        self.assertEqual(uptimes[2:], [3000, 3000])
 
     def test_leaves_with_its_machine(self):
         """A silent gateway is forgotten with the last chunk server of its machine.  One that has no such neighbour, or
