@@ -69,7 +69,7 @@ def _space(health: Health) -> str:
     room = health.room
     if room is None or not room.fits or room.is_nearly_full:  # then a problem tells of it
         return ""
-    if not health.files:
+    if not health.bytes:
         return f"They get {scheme_name(room.written)}, and there is room for about {format_size(room.fits)}."
     return f"{format_size(health.bytes)} are stored, and there is room for about {format_size(room.fits)} more."
 
