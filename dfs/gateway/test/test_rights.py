@@ -132,8 +132,7 @@ class ConditionTests(RightsCase):
         wrong = self.signed("GET", "/box/a", keys=(self.keys[0], "wrong"))
         for self.address in "10.5.0.1", "8.8.8.8", "10.9.0.1":
             self.ask("GET", "/box/a", headers=wrong | {"X-Forwarded-Proto": "https"})
-        for _ in range(2):  # each report brings the alarms of the one before up to date
-            self.do(reporter._report())
+        self.do(reporter._report())
         problems = self.do(self.fs.monitor.health()).problems
         (problem,) = (each for each in problems if each.kind == m.ProblemKind.UNKNOWN_PROXY)
         self.assertIn("`--trusted-proxy 10.5.0.1`", problem.summary)

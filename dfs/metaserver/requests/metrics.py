@@ -89,6 +89,7 @@ class MetricsRequests:
                 del self._gateways[each.name]
         self._gateways[report.name] = self._services.seconds(), report
         (self._beside_disks.add if self._has_disks(report.name) else self._beside_disks.discard)(report.name)
+        self.gateways()  # for the alarms of this report, since the next one may be seconds away
         return Done()
 
     def _has_disks(self, gateway: str) -> bool:
