@@ -64,6 +64,7 @@ class WalksCase(PastCase):
 
 class RandomTests(WalksCase):
     NAMES, change = test_past.ModelTests.NAMES, test_past.ModelTests.change
+    has_feed = True
 
     def test_nothing_is_missed(self):
         """Whatever happens to files, versions, policies and rules, what differs is marked and what expires is due."""
