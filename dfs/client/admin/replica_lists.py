@@ -150,9 +150,12 @@ class Server:
             await pause(clock, 0.2)
 
     async def greet(self) -> None:
-        """Learn who it is, by an empty page."""
-        last = _bounds(ALL_IDS)[1]
-        await self.footers(last - 1, last, 1)
+        """Learn who it is.  This reads one footer, because a server whose disk has failed still lists its index."""
+        await self.footers(*_bounds(ALL_IDS), limit=1)
+
+        # Only the lists that are asked for count.
+        self.unreadable = 0
+        self.remaining = 0
 
     async def footers(self, after: int, upto: int, limit: int = FOOTER_PAGE) -> tuple[list[DescribedReplica], int]:
         """A page of the replicas above ``after`` and up to ``upto``, and the last position that it covers."""
