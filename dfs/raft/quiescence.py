@@ -38,9 +38,11 @@ class Quiescence:
 
     :param ticker: of the member's ticks.
     :param upkeep: is called at each CHECK_INTERVAL in their place, with the seconds that have passed.
+    :ivar is_quiescent: the ticks have stopped.
     """
 
     def __init__(self, reactor: Any, ticker: Ticker, upkeep: Callable[[float], None]) -> None:
+        self.is_quiescent = False
         self._reactor = reactor
         self._ticker = ticker
         self._upkeep = upkeep
@@ -49,10 +51,6 @@ class Quiescence:
         self._has_stopped = False
         self._worked_at = reactor.seconds()
         self._checked_at = 0.0
-
-    @property
-    def is_quiescent(self) -> bool:
-        return bool(self._group)
 
     @property
     def is_idle(self) -> bool:
@@ -73,9 +71,11 @@ class Quiescence:
 
     def wake(self) -> None:
         """This member has work, so the whole group ticks again."""
-        group = self._group
-        self._resume()
-        self._resume_others(group)
+        self._worked_at = self._reactor.seconds()
+        if self.is_quiescent:
+            group = self._group
+            self._resume()
+            self._resume_others(group)
 
     def stop(self) -> None:
         """This member ends.  The others count its silence from now on."""
@@ -86,6 +86,7 @@ class Quiescence:
         if not self.is_idle:  # work has come since the leader looked
             self._resume_others(group)
             return
+        self.is_quiescent = True
         self._group = group
         self._checked_at = self._reactor.seconds()
         self._ticker.stop()
@@ -93,7 +94,8 @@ class Quiescence:
 
     def _resume(self) -> None:
         self._worked_at = self._reactor.seconds()
-        if self._group:
+        if self.is_quiescent:
+            self.is_quiescent = False
             self._group = ()
             self._checker.stop()
             if not self._has_stopped:
