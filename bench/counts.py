@@ -6,11 +6,13 @@ Seconds move with the neighbours, the host and the weather, so a test of them is
 whole cluster, the code that users run, lives in the simulator under fixed seeds, and does the same each time.  For
 a chunk, a small file, a coded object and an operation on names this counts, over all nodes and the client,
 
-- calls of Python functions in Twisted and in each package but the simulator,
+- calls of Python functions in Twisted and in dfs, without the simulator,
 - receives and sends on sockets (with a window as wide as loopback's), jobs on threads, syncs of files and of folders.
 
-``--check`` compares with the recorded ``bench/counts.json`` and fails where a count grew by more than a tenth: the
-guard of what was won.  Where the growth is meant, ``--record`` writes the new counts, and the commit says why.
+Periodic jobs wait while an operation is counted, because it would be chance into which row they fall.
+
+``--check`` compares with the recorded ``bench/counts.json`` and fails if the calls grew by more than a twentieth, or
+another count by more than a tenth.  Where the growth is meant, ``--record`` writes the new counts, and the commit says why.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ import json
 import os
 import sys
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from types import CodeType, FrameType
 from typing import Any, TypeVar
@@ -29,8 +32,10 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.many import Ended, Pair
+from dfs.runtime.ticker import Ticker
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare
+from dfs.simulation.world.clock import ScheduledCall, SimulatedClock
 from dfs.simulation.world.disk import SimulatedDisk, SimulatedFile
 from dfs.simulation.world.host import World
 from dfs.simulation.world.sockets import SimulatedSocket
@@ -48,8 +53,18 @@ SETTLE = 3.0  # seconds in which inventories and garbage collection end
 WINDOW = 2 << 20
 """Bytes that a connection takes before they are read, as on loopback."""
 
+HOLD = 2.0
+"""Seconds by which periodic jobs are put off.  No counted work takes so long."""
+
+IN_PROGRESS = 0.005
+"""Seconds.  What is due sooner may be the end of a write or of a job, and is not put off."""
+
+RAFT_TICK = 0.05
+
 GROWTH = 1.1
 """Times the recorded count that is no regression yet."""
+
+GROWTH_OF_CALLS = 1.05
 
 RARE = 0.2
 """What happens less often in an operation is left to chance."""
@@ -66,17 +81,36 @@ WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
 }
 
 
-def package_of(code: CodeType) -> str:
-    """``calls in PACKAGE`` for a function that counts, "" for one that does not."""
+def is_counted(code: CodeType) -> bool:
+    """Whether a function belongs to Twisted or to dfs, without its simulator."""
     if code.co_filename.startswith(("<reader of ", "<writer of ")):  # what dfs.codec has compiled
-        return "calls in codec"
+        return True
     parts = code.co_filename.split(os.sep)
     if "twisted" in parts:
-        return "calls in twisted"
-    if "dfs" not in parts:
-        return ""
-    package = parts[len(parts) - parts[::-1].index("dfs")]
-    return "" if package in ("simulation", "test") else f"calls in {package}"
+        return True
+    return "dfs" in parts and parts[len(parts) - parts[::-1].index("dfs")] not in ("simulation", "test")
+
+
+@contextmanager
+def periodic_jobs_held(clock: SimulatedClock) -> Iterator[None]:
+    """Put off all timers.  Raft's next ticks wait only for one tick, since they tell followers what is committed."""
+    held = {}
+    for call in clock.pending():
+        if _is_raft_tick(call):
+            call.reset(RAFT_TICK)
+        elif call.time > clock.now + IN_PROGRESS:
+            call.delay(HOLD)
+            held[call] = call.time
+
+    yield
+    for call, time in held.items():
+        if call.active() and call.time == time:
+            call.reset(max(0.0, time - HOLD - clock.now))
+
+
+def _is_raft_tick(call: ScheduledCall) -> bool:
+    ticker = getattr(getattr(call.function, "f", None), "__self__", None)  # the owner of a LoopingCall
+    return isinstance(ticker, Ticker) and ticker.interval == RAFT_TICK
 
 
 class Meter:
@@ -85,7 +119,7 @@ class Meter:
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
         self._on = False
-        self._packages: dict[CodeType, str] = {}
+        self._is_counted: dict[CodeType, bool] = {}
         for kind, (owner, names) in WATCHED.items():
             for name in names:
                 setattr(owner, name, self._counted(kind, getattr(owner, name)))
@@ -102,25 +136,24 @@ class Meter:
     def _profile(self, frame: FrameType, event: str, argument: Any) -> None:
         if event == "call":
             code = frame.f_code
-            package = self._packages.get(code)
-            if package is None:
-                package = self._packages[code] = package_of(code)
-            if package:
-                self.counts[package] += 1
+            if code not in self._is_counted:
+                self._is_counted[code] = is_counted(code)
+            if self._is_counted[code]:
+                self.counts["calls"] += 1
 
-    async def of(self, work: Coroutine[Any, Any, Any], operations: int) -> dict[str, float]:
+    async def of(self, cluster: SimulatedCluster, work: Coroutine[Any, Any, Any], operations: int) -> dict[str, float]:
         """The counts of one operation of ``work``, which makes so many."""
         self.counts.clear()
-        self._on = True
-        sys.setprofile(self._profile)
-        try:
-            await work
-        finally:
-            sys.setprofile(None)
-            self._on = False
-        calls = sum(count for kind, count in self.counts.items() if kind.startswith("calls"))
-        counts = {**self.counts, "calls": calls}
-        return {kind: round(count / operations, 2) for kind, count in sorted(counts.items())}
+        with periodic_jobs_held(cluster.world.clock):
+            self._on = True
+            sys.setprofile(self._profile)
+            try:
+                await work
+            finally:
+                sys.setprofile(None)
+                self._on = False
+        await cluster.sleep(RAFT_TICK)  # the jobs that were held run now
+        return {kind: round(count / operations, 2) for kind, count in sorted(self.counts.items())}
 
 
 async def create(client: ClusterClient, number: int) -> None:
@@ -179,18 +212,19 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     await client.download("first")  # and the codecs are compiled
     await cluster.sleep(2.0)  # the first chunk of a cluster starts a sweep, which records its place
     found = {
-        "chunk up": await meter.of(applied(cluster, client.upload(content * CHUNKS, "large")), CHUNKS),
-        "chunk down": await meter.of(client.download("large"), CHUNKS),
+        "chunk up": await meter.of(cluster, applied(cluster, client.upload(content * CHUNKS, "large")), CHUNKS),
+        "chunk down": await meter.of(cluster, client.download("large"), CHUNKS),
     }
     works = {"4 KiB file up": small_up, "4 KiB file down": small_down, "create": create, "stat": stat, "delete": delete}
     for name, work in works.items():
-        found[name] = await meter.of(applied(cluster, at_once(client, work)), OPERATIONS)
+        found[name] = await meter.of(cluster, applied(cluster, at_once(client, work)), OPERATIONS)
     files, ended = await client.enter(), list[Ended]()
     pairs = [Pair(client.put_local(bytes(4096)), f"folder/{number // 20}/{number}") for number in range(FOLDER)]
     await cluster.sleep(SETTLE)
-    found["in a folder up"] = await meter.of(applied(cluster, files.trees.upload(each_of(pairs), ended.append)), FOLDER)
+    upload = files.trees.upload(each_of(pairs), ended.append)
+    found["in a folder up"] = await meter.of(cluster, applied(cluster, upload), FOLDER)
     download = files.trees.download("folder", f"{LOCAL}/back", ended.append, real_path=lambda path: path)
-    found["in a folder down"] = await meter.of(download, FOLDER)
+    found["in a folder down"] = await meter.of(cluster, download, FOLDER)
     assert [each.error for each in ended] == [None] * 2 * FOLDER
     return found
 
@@ -215,7 +249,7 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
     for length in OBJECTS:
         for way, work in ("up", object_up), ("down", object_down):
             name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_ways else 'sockets'}"
-            found[name] = await meter.of(applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
+            found[name] = await meter.of(cluster, applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
             await cluster.sleep(SETTLE)  # the first sweep records its place, which is no cost of the next work
     return found
 
@@ -255,7 +289,8 @@ def regressions(found: Counts, recorded: Counts) -> list[str]:
     for operation, kinds in recorded.items():
         for kind, before in kinds.items():
             now = found.get(operation, {}).get(kind, 0.0)
-            if max(before, now) >= RARE and now > before * GROWTH:
+            limit = before * (GROWTH_OF_CALLS if kind == "calls" else GROWTH)
+            if max(before, now) >= RARE and now > limit:
                 grown.append(f"{operation}: {kind} {before:g} -> {now:g}, {now / before:.2f} times")
     return grown
 
