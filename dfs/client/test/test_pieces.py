@@ -127,6 +127,7 @@ class HoldingAnyTests(SynchronousTestCase):
         self.successResultOf(rest)
 
     def test_cancelled(self) -> None:
+        """A waiter that is cancelled lets those behind it go on."""
         self.holding.cancel()
         self.failureResultOf(self.holding, CancelledError)
         self.assertEqual([each.called for each in self.behind], [True, True])

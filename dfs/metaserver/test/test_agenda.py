@@ -81,6 +81,7 @@ class AgendaTests(WalkCase):
             self.run_for(3 * pace.IDLE_AFTER)
 
     def test_new_policy_is_seen_at_once(self):
+        """The cached list of policies follows each change."""
         for word in ("2", "3"):
             self.set_policy("a/", word)
             (found,) = self.cluster.done(m.GetCoding(), m.Coding).policies
@@ -94,6 +95,7 @@ class AgendaTests(WalkCase):
         return lambda: all(len(schema.FOLDERS.get(self.tables, each).snapshots) > 1 for each in folders)
 
     def test_next_leader_finds_what_is_due(self):
+        """Due times are kept in memory, so a new leader reads them from the tables."""
         have_snapshots = self.schedule_snapshots()
         self.elect()
         self.until(have_snapshots, 30.0)

@@ -28,6 +28,7 @@ class WarningTests(SynchronousTestCase):
         self.assertNotEqual(first, third)
 
     def test_segments_count(self):
+        """The segments of the stored bytes count beside the indexes."""
         self.assertIn("its 89.0 million copies", IndexMemory(AVAILABLE).warning("nas", disks(89, 100 << 40)))
 
     def test_small_indexes(self):

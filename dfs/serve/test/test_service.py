@@ -7,15 +7,19 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
+from dfs.serve.machine import ServeOptions
 from dfs.serve.outage import Outage
 from dfs.serve.service import CALM, STUCK_AFTER, Service
+
+OPTIONS = ServeOptions(())
 
 
 class EndTests(SynchronousTestCase):
     def setUp(self):
         self.clock, self.signals = Clock(), []
         self.work = Deferred(lambda work: work.errback(CommandFailed("a request was cut off")))
-        machine = SimpleNamespace(poll=list, release=lambda: succeed(None), config=SimpleNamespace(disks={"m-1": None}))
+        config = SimpleNamespace(disks={"m-1": None})
+        machine = SimpleNamespace(poll=list, release=lambda: succeed(None), config=config, options=OPTIONS)
         servers = SimpleNamespace(poll=list, held_back=(), stop=lambda: succeed(None))
         service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, self.fail)
         service._keep_reconciling, service._reconciler.finish = self.reconciler, lambda: succeed(None)
@@ -49,7 +53,8 @@ class TroubleTests(SynchronousTestCase):
     def test_pause(self):
         """The election after a pause of the machine is no reason to advise a recovery, but lasting trouble is."""
         clock, told = Clock(), []
-        service = Service(SimpleNamespace(), SimpleNamespace(), SimpleNamespace(reactor=clock), 60.0, told.append)
+        machine = SimpleNamespace(options=OPTIONS)
+        service = Service(machine, SimpleNamespace(), SimpleNamespace(reactor=clock), 60.0, told.append)
         service._note_outage(None)
         for expected in ([], ["no leader"]):
             clock.advance(STUCK_AFTER + 1)

@@ -8,6 +8,7 @@ from dfs.chunkserver.store.ended import SECONDS, EndedFiles
 
 class EndedTests(SynchronousTestCase):
     def test_expired_orders_take_no_memory(self):
+        """Each new order drops those that have expired."""
         clock, order = Clock(), object()
         ended = EndedFiles(clock)
         for file_id in (1, 2, 3):

@@ -175,15 +175,19 @@ class ProfileTests(ServiceCase):
         self.round_trip(AMAZON)
 
     def test_r2(self):
+        """All comes back from a service with the limits of Cloudflare R2."""
         self.round_trip(services.R2)
 
     def test_b2(self):
+        """All comes back from a service with the limits of Backblaze B2."""
         self.round_trip(services.B2)
 
     def test_gcs(self):
+        """All comes back from a service with the limits of Google Cloud Storage."""
         self.round_trip(services.GCS)
 
     def test_all_limits(self):
+        """All comes back from a service that has all their limits at once."""
         self.round_trip(ALL_LIMITS)
 
     def test_tags_are_refused_once(self):

@@ -75,6 +75,7 @@ class SumsTests(SynchronousTestCase):
         self.assertTrue(self.agrees(0, IDS))
 
     def test_blocks_go_with_their_replicas(self):
+        """The sums of a node without replicas shrink to one empty block."""
         for file_id in range(1, IDS):
             self.record(file_id, file_id)
         self.take_inventory()

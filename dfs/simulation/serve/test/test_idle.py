@@ -32,6 +32,7 @@ class IdleTests(ServeCase):
         return self.world.clock.now - began
 
     def test_wake_ups(self):
+        """An idle machine has fewer than MAX_EVENTS timers, messages and jobs a second."""
         before = self.world.clock.events
         self.world.run(60.0)
         self.assertLess((self.world.clock.events - before) / 60.0, MAX_EVENTS)
