@@ -153,9 +153,9 @@ async def disk_hangs(env: Environment) -> None:
         return env.world.clock.now - began
 
     disk.freeze()
-    for number in range(40):
+    for number in range(80):
         uploads.append(Deferred.fromCoroutine(timed(f"d/hung/{number}/")))
-        await env.sleep(0.1)
+        await env.sleep(0.05)
     memory = client._context.shared_memory
     check(memory is not None and not memory.is_usable, "the leader has not given up a batch that the disk delays")
     seconds = [await each for each in uploads]
