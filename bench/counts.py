@@ -12,7 +12,8 @@ a chunk, a small file, a coded object and an operation on names this counts, ove
 Periodic jobs wait while an operation is counted, because it would be chance into which row they fall.
 
 ``--check`` compares with the recorded ``bench/counts.json`` and fails if the calls grew by more than a twentieth, or
-another count by more than a tenth.  Where the growth is meant, ``--record`` writes the new counts, and the commit says why.
+another count by more than a tenth.  Where the growth is meant, ``--record`` writes the new counts, and the commit
+says why.
 """
 
 from __future__ import annotations
