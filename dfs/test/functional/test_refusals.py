@@ -10,10 +10,9 @@ from random import Random
 
 from dfs.cli.cluster.config import Layout, free_ports, must_read
 from dfs.cli.cluster.processes import command_line
+from dfs.raft.storage.log_format import SECTOR, batches_behind, decode_segment_header
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase, end
-
-SECTOR = 512
 
 
 def free_listen() -> tuple[str, str]:
@@ -132,12 +131,17 @@ class RefusalTests(RealClusterCase):
         self.upload(path, "still/served", "--no-resume")
 
     def damage(self, folder: str) -> None:
-        """Overwrite bytes of a batch in the first half of the log."""
+        """Overwrite bytes of the log's middle batch.
+
+        The middle of the file will not do: filler follows the last batch, and may be as long as all batches together.
+        """
         name = min(name for name in os.listdir(folder) if name.startswith("log-"))
         with open(os.path.join(folder, name), "r+b") as file:
-            used = len(file.read().rstrip(b"\0"))
-            self.assertGreater(used, 8 * SECTOR)
-            file.seek(used // 2 // SECTOR * SECTOR + 10)
+            content = memoryview(file.read())
+            segment = decode_segment_header(content)
+            offsets = [offset for offset, _ in batches_behind(content, SECTOR, segment.checksum)]
+            self.assertGreater(len(offsets), 4)
+            file.seek(offsets[len(offsets) // 2] + 10)
             file.write(b"\xa5" * 8)
 
     def test_no_cluster(self) -> None:
