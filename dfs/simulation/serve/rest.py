@@ -179,6 +179,8 @@ class Rest:
                     return complaint
         except DFSError as error:
             return error.message
+        if paths := [path for machine in owner.machines for path in _failed_disks(machine)]:
+            return f"{paths} are not served again"
         return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
 
     async def _complaint(self, at: ServedMachine, health: Health) -> Unrest | str:
@@ -264,3 +266,8 @@ def _advised(health: Health, *words: str) -> list[str]:
 
 def _unused_clones(machine: ServedMachine) -> list[str]:
     return [clone.path for clone in machine.state.unused_clones()] if machine.state else []
+
+
+def _failed_disks(machine: ServedMachine) -> list[str]:
+    """The disks that `dfs serve` has found failed and has not taken back.  The leader may not have noticed yet."""
+    return [disk.path for disk, _ in machine.state.in_use() if disk.problem] if machine.state else []

@@ -1,5 +1,7 @@
 """The checks of the simulator fail when they should."""
 
+from collections import Counter
+
 from attrs import evolve
 
 from dfs.metaserver.database import Database
@@ -8,6 +10,7 @@ from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
+from dfs.simulation.serve.rest import Rest
 from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
 
 
@@ -113,6 +116,20 @@ class ServedTests(CheckCase):
         for self.owner.ledger.is_whole in False, True:
             self.owner.served.observe(nas, older, self.owner.ledger.changes)
             self.assertEqual(len(self.hunt.violations), self.owner.ledger.is_whole)
+
+
+class RestTests(CheckCase):
+    def test_failure_that_the_leader_has_not_seen(self):
+        """A cluster is not at rest before `dfs serve` has taken back a disk that failed for a moment."""
+        nas = self.machine(4)
+        disk = next(disk for disk, record in nas.state.in_use() if not record.member)
+        nas.pull(disk.path)
+        while not disk.problem:
+            self.wait(0.05)
+        nas.mount(disk.path)
+
+        self.do(Rest(self.owner, Counter(), lambda: False).reach(other_side=False, work=None))
+        self.assertEqual(disk.problem, "")
 
 
 class DecisionTests(CheckCase):
