@@ -222,7 +222,8 @@ class Cluster(Laboratory):
         return json.loads(done.stdout) if done.returncode == 0 else {"meta": [], "chunk_servers": [], "leader": None}
 
     def situation(self) -> str:
-        return "\n".join(self.attempt(*words).stdout.decode() for words in (["status"], ["events", "--limit", "30"]))
+        reports = (["status", "-v"], ["events", "--limit", "30"])
+        return "\n".join(self.attempt(*words).stdout.decode() for words in reports)
 
     def watch(self, seconds: float) -> None:
         """Let time pass.  Nothing may have ended that was not told to."""

@@ -70,7 +70,7 @@ class ChartTests(EngineCase):
 
         self.kube("kubectl", "delete", "pvc/disk1-dfs-0", "--wait=false")
         self.kube("kubectl", "delete", "pod/dfs-0")
-        status = [KUBE, "run", self.engine, "kubectl", "exec", "dfs-1", "--", "dfs", "status"]
+        status = [KUBE, "run", self.engine, "kubectl", "exec", "dfs-1", "--", "dfs", "status", "-v"]
         self.on_host = []
         self.until(lambda: "dfs-0-2" in (told := self.attempt(*status).stdout) and "PROBLEM" not in told, "health", 600)
         s3 = self.s3(url, KEYS, 40)

@@ -303,7 +303,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     try:
         seen = await look(runtime, layout.own_addresses(), layout.login())
         document, health = seen.document(), judge(await gather_facts(runtime, seen, layout.login()))
-        shown = cluster_status.show(health, document, cluster_status.cluster_flags(options))
+        shown = cluster_status.show(health, document, cluster_status.cluster_flags(options), is_verbose=True)
     except (DFSError, SettingError) as error:
         document, shown = None, str(error)
     if options.json:

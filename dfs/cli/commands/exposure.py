@@ -1,4 +1,4 @@
-"""The lines of `dfs status` about folders: what is public, what S3 clients do not find, and what the past holds."""
+"""The lines of `dfs status` about folders: what is public, what S3 clients do not find, and what history holds."""
 
 from __future__ import annotations
 
@@ -62,5 +62,5 @@ def exposure_lines(document: dict[str, Any]) -> list[str]:
     if names := document.get("not_in_s3"):
         lines.append(f"S3      clients will not see {_some(names)}: they list only buckets, and {BUCKET_NAMES}")
     if held := [f"{each['folder']} ({format_size(each['bytes'])})" for each in document.get("past", ())]:
-        lines.append(f"past    {_some(held)} in versions, windows and snapshots; see `dfs history drop --help`")
+        lines.append(f"history {_some(held)} in older versions and snapshots; see `dfs history drop --help`")
     return lines

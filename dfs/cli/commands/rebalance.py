@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
 from typing import Any
 
 from twisted.internet.task import deferLater
@@ -10,8 +11,11 @@ from twisted.internet.task import deferLater
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import count, print_json, printable, show_time, table
+from dfs.client.admin.status import best_view
 from dfs.client.api import Client
-from dfs.protocol.messages import Event, RebalanceAction, Rebalanced
+from dfs.client.health.layout import layout_of
+from dfs.client.health.words import in_order
+from dfs.protocol.messages import Event, EventKind, RebalanceAction, Rebalanced, Redundancy, RepairObstacle
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
@@ -23,6 +27,7 @@ ACTIONS = {
     "stop": RebalanceAction.STOP,
     "status": RebalanceAction.LOOK,
 }
+EVENT_WORDS = {EventKind.SET_ASIDE: "repair postponed", EventKind.REPLICA_LOST: "copy lost"}
 
 
 async def rebalance(client: Client, options: argparse.Namespace) -> int:
@@ -32,7 +37,7 @@ async def rebalance(client: Client, options: argparse.Namespace) -> int:
     if options.json:
         print_json(document(found, options.dry_run))
     else:
-        print(show(found, options.dry_run))
+        print(show(found, options.dry_run, await disk_names(client), await client.operator.redundancy()))
     return 0
 
 
@@ -53,48 +58,62 @@ def document(found: Rebalanced, is_dry: bool) -> dict[str, Any]:
     }
 
 
-def show(found: Rebalanced, is_dry: bool) -> str:
-    """For people."""
+def show(found: Rebalanced, is_dry: bool, disks: Mapping[str, str], repair: Redundancy) -> str:
+    """For people.
+
+    :param disks: see :func:`disk_names`.
+    """
     state = "paused" if found.paused else "running" if found.running else "off"
     first = f"rebalancing is {state}" if not is_dry else "rebalancing would move"
-    lines = [f"{first}: {format_size(found.left_bytes)} from nodes {found.threshold / 10:g} % above the mean"]
+    lines = [f"{first}: {format_size(found.left_bytes)} from disks {found.threshold / 10:g} % above the mean"]
     if found.chunks and not is_dry:
         lines.append(f"moved so far: {count(found.chunks, 'chunk')}, {format_size(found.bytes)}")
-    rows: list[tuple[str, ...]] = [("node", "filled", "above the mean", "below")]
-    rows += [
-        (each.name, f"{each.permille / 10:.1f} %", format_size(each.surplus), format_size(each.lack))
+    if repair.obstacle is RepairObstacle.TOO_FEW_DISKS:
+        lines.append("repair waits for another disk, and rebalancing cannot replace it; see `dfs status`")
+
+    rows = [
+        (disks.get(each.name, each.name), f"{each.permille / 10:.1f} %", *map(format_size, (each.surplus, each.lack)))
         for each in found.nodes
     ]
-    return "\n".join([*lines, table(rows)])
+    rows.sort(key=lambda row: in_order(row[0]))
+    return "\n".join([*lines, table([("disk", "filled", "above the mean", "below"), *rows])])
+
+
+async def disk_names(client: Client) -> dict[str, str]:
+    """What the owner calls each disk, by the name of its chunk server."""
+    views = (await client.monitor.look()).views
+    layout = layout_of(best_view(views), views)
+    return {disk.name: printable(layout.disk_name(disk)) for disk in layout.disks}
 
 
 async def events(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs events`: one line an event; with --follow until it is interrupted.  They are told in cluster time, which
-    stands still while nobody leads; the wall time that is shown is reckoned back from now."""
-    after, limit = 0, options.limit
+    """`dfs events`: one line an event; with --follow until it is interrupted."""
+    after = 0
+    limit = options.limit
+    disks: dict[str, str] = {}
     while True:
-        began_ms = int(runtime.wall_time() * 1000) - await client.operator.cluster_time_ms()
-        async for event in client.operator.events(after, limit):
+        found = [event async for event in client.operator.events(after, limit)]
+        if found and not options.json:
+            disks |= await disk_names(client)  # a disk that has left since keeps its mount point
+
+        for event in found:
             after = event.sequence
-            _print(event, began_ms, options)
+            if options.json:
+                print_json(event_document(event))
+            else:
+                print(line(event, disks), flush=True)
+
         if not options.follow:
             return 0
         await deferLater(runtime.reactor, LOOK_AGAIN)
         limit = 1_000_000
 
 
-def _print(event: Event, began_ms: int, options: argparse.Namespace) -> None:
-    if options.json:
-        print_json(event_document(event, began_ms))
-    else:
-        print(line(event, began_ms), flush=True)
-
-
-def event_document(event: Event, began_ms: int) -> dict[str, Any]:
-    """For --json.  ``began_ms``: wall time when cluster time was 0."""
+def event_document(event: Event) -> dict[str, Any]:
+    """For --json."""
     return {
         "sequence": event.sequence,
-        "at": show_time(began_ms + event.at_ms),
+        "at": show_time(event.wall_ms),
         "cluster_time_ms": event.at_ms,
         "index": event.index,
         "kind": event.kind.name.lower(),
@@ -105,10 +124,14 @@ def event_document(event: Event, began_ms: int) -> dict[str, Any]:
     }
 
 
-def line(event: Event, began_ms: int) -> str:
-    """For people."""
-    what = event.kind.name.lower().replace("_", " ")
-    parts = [show_time(began_ms + event.at_ms), f"{what:<17}", printable(event.node) if event.node else "-"]
+def line(event: Event, disks: Mapping[str, str]) -> str:
+    """For people.
+
+    :param disks: see :func:`disk_names`.
+    """
+    what = EVENT_WORDS.get(event.kind) or event.kind.name.lower().replace("_", " ")
+    disk = disks.get(event.node) or printable(event.node) or "-"
+    parts = [show_time(event.wall_ms), f"{what:<17}", disk]
     if event.count:
         parts.append(f"{count(event.count, 'chunk')}, {format_size(event.bytes)}")
     if event.detail:
@@ -117,7 +140,7 @@ def line(event: Event, began_ms: int) -> str:
 
 
 def _percent(text: str) -> float:
-    """A share of a node's space."""
+    """A share of a disk's space."""
     try:
         number = float(text.removesuffix("%"))
     except ValueError:
@@ -134,7 +157,7 @@ def _rebalance_flags(parser: Parser) -> None:
         type=_percent,
         default=10.0,
         metavar="PERCENT",
-        help="how far a server may be from the mean fill (default 10)",
+        help="how far a disk may be from the mean fill (default 10)",
     )
     what = parser.add_mutually_exclusive_group()
     for name, text in (

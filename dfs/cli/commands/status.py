@@ -23,10 +23,9 @@ from dfs.client.health import Advice, Health, Problem, Tone
 from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, is_mended_with, needs_owner
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
-from dfs.client.health.words import joined, rounded
+from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import ALL_BUCKETS
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.runtime.options import REPLICATION
@@ -45,7 +44,6 @@ def repair(document: dict[str, Any]) -> str:
     debt, healing = document["debt"], document.get("healing")
     if document["leader"] is None:
         return "not known without a leader"
-    has_shards = any(Scheme.parse(each).is_coded for each in document.get("redundancy", {}).get("folders", {}).values())
     if not debt["chunks"]:
         servers = document.get("chunk_servers", ())
         if any(disk_state(each) == "failed" and each["state"] != "dead" for each in servers):
@@ -54,38 +52,52 @@ def repair(document: dict[str, Any]) -> str:
             return "nothing to do as far as known, still counting"
         is_silent = any(each["state"] == "suspect" for each in servers)
         return "not begun: a disk is silent, and may still come back" if is_silent else "nothing to do"
-    chunks = f"{count(debt['chunks'], 'chunk')} ({format_size(debt['bytes'])})"
-    parts = [f"{chunks} with too few copies, {debt['single_copy']} with only one"]
-    if has_shards:
-        missing = f"missing copies and shards: {debt['chunks']} ({format_size(debt['bytes'])})"
-        parts = [f"{missing}, {debt['single_copy']} of chunks that can lose no more"]
+
+    parts = [_repair_progress(debt, healing)]
+    if debt["single_copy"]:
+        parts.append("some files would not survive another lost disk")
     if debt.get("no_copy"):
-        parts.append(f"{debt['no_copy']} {'OF UNREADABLE CHUNKS' if has_shards else 'WITH NONE'}")
+        parts.append("SOME DATA CANNOT BE READ")
+    return "; ".join(parts)
+
+
+def _repair_progress(debt: dict[str, Any], healing: dict[str, Any] | None) -> str:
+    size = format_size(debt["bytes"])
     if healing is None:
-        return parts[0]
-    if healing["aside"]:
-        parts.append(f"{healing['aside']} that no server can take now")
-    left = healing["seconds_left"]
-    how_long = "time to go unknown" if left is None else f"about {format_duration(left)} to go"
-    line = f"{', '.join(parts)}; copying {format_size(healing['rate'])}/s, {how_long}"
-    return f"{line}; limited by: {healing['limit']}" if healing["limit"] else line
+        return f"{size} to copy"
+
+    obstacle = RepairObstacle[(healing["obstacle"] or "other").upper()]
+    if healing["aside"] >= debt["chunks"]:
+        # Without an obstacle the leader's own words tell it, as when no copy is left.
+        what = f"wait for {repair_need(obstacle)}" if obstacle else "cannot be copied now"
+        return f"{size} {what} ({healing['limit']})" if healing["limit"] else f"{size} {what}"
+
+    parts = [f"{size} to copy"]
+    if healing["rate"]:
+        parts.append(f"at {format_size(healing['rate'])}/s")
+    if healing["seconds_left"] is not None:
+        parts.append(f"about {format_duration(healing['seconds_left'])} to go")
+    if healing["limit"]:
+        parts.append(f"limited by: {healing['limit']}")
+    waiting = f"; a part waits for {repair_need(obstacle)}" if healing["aside"] else ""
+    return ", ".join(parts) + waiting
 
 
 def stored(health: Health, document: dict[str, Any]) -> str:
-    """The default scheme, the room, and how far conversions are."""
+    """The default scheme, the free space, and how far conversions are."""
     room, coding = health.room, document.get("redundancy", {})
     if room is None:
         return ""
     parts = [f"as {room.scheme}"]
     if others := len(coding.get("folders", {}).keys() - {"/"}):
-        parts.append(f"{count(others, 'folder')} set separately")
+        parts.append(f"{count(others, 'bucket')} set separately")
     if health.can_upload is False:
         parts.append("uploads are refused")
     elif room.written != room.scheme:
         parts.append(f"new files get {room.written} while disks are missing")
     if room.fits:
         lasts = "" if room.full_in is None else f", which lasts about {rounded(room.full_in)}"
-        parts.append(f"room for about {format_size(room.fits)}{lasts}")
+        parts.append(f"free space for about {format_size(room.fits)}{lasts}")
     if coding.get("waiting_bytes"):
         why = f" ({coding['obstacle']})" if coding["obstacle"] else ""
         parts.append(f"{format_size(coding['waiting_bytes'])} wait for their conversion{why}")
@@ -121,7 +133,7 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     if mirror["held_deletes"]:
         parts.append(f"{count(mirror['held_deletes'], 'delete')} held back")
     if mirror["keeps_past"] is False:
-        parts.append("the target keeps no past")
+        parts.append("the target keeps no history")
     where = folder_title(mirror["folder"]) + (f" to {mirror['target']}" if mirror["target"] else "")
     return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))
 
@@ -174,18 +186,18 @@ def advice_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     return _labelled("advice", [line for each in health.advice for line in _advice_lines(each, cluster)])
 
 
-def _disk_row(disk: Disk, layout: Layout) -> dict[str, str]:
+def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
     space = "full" if not disk.free else "nearly full" if disk.is_nearly_full else ""
+    notes = [CONDITIONS[disk.condition] or (space if disk.is_working else "")]
+    if is_verbose:
+        notes.append("metadata" * any(member.disk == disk.name for member in layout.members))
+        notes.append("encrypted" * disk.is_encrypted)
+
     is_known = disk.has_reported and not disk.is_lost
-    notes = (
-        CONDITIONS[disk.condition] or (space if disk.is_working else ""),
-        "metadata" * any(member.disk == disk.name for member in layout.members),
-        "encrypted" * disk.is_encrypted,
-    )
     return {
-        "disk": disk.name,
+        "server": disk.name,
+        "disk": printable(disk.path),
         "machine": layout.machine_name(disk.host) if layout.starter is Starter.SERVE else disk.address,
-        "folder": printable(disk.path) or "-",
         "state": "silent" if disk.is_in_doubt and not disk.has_reported else disk.state.name.lower(),
         "rack": printable(disk.rack),
         "used": format_size(disk.used) if is_known else "-",
@@ -196,10 +208,25 @@ def _disk_row(disk: Disk, layout: Layout) -> dict[str, str]:
     }
 
 
-def _disk_table(layout: Layout) -> str:
+def _hidden_columns(layout: Layout) -> set[str]:
+    """The columns that are left to --verbose."""
+    hidden = {"chunks"}
+    # In trouble, the model finds the disk in its case, and the server tells a new disk from the one that it replaces.
+    is_well = all(disk.is_working for disk in layout.disks)
+    if is_well:
+        hidden.add("model")
+    if layout.has_mount_points and is_well:
+        hidden.add("server")
+    if layout.has_mount_points and len(layout.machines) == 1:
+        hidden.add("machine")
+    return hidden
+
+
+def _disk_table(layout: Layout, is_verbose: bool) -> str:
     """Columns that are empty for all disks are left out."""
-    rows = [_disk_row(disk, layout) for disk in layout.disks]
-    heads = [head for head in rows[0] if any(row[head] for row in rows)]
+    rows = [_disk_row(disk, layout, is_verbose) for disk in layout.in_owners_order(layout.disks)]
+    hidden = set() if is_verbose else _hidden_columns(layout)
+    heads = [head for head in rows[0] if head not in hidden and any(row[head] for row in rows)]
     return table([tuple(heads), *(tuple(row[head] or "-" for head in heads) for row in rows)])
 
 
@@ -244,26 +271,60 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     return lines
 
 
-def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) -> str:
+def _files_line(health: Health) -> str:
+    """Buckets and folders that were created count too."""
+    if not health.files:
+        return "files   none"
+    noun = "file or folder" if health.files == 1 else "files and folders"
+    return f"files   {health.files:,} {noun}, {format_size(health.bytes)}"
+
+
+def _security_lines(document: dict[str, Any], is_verbose: bool) -> list[str]:
+    """An open cluster is always told."""
+    lines = []
+    if document.get("protected") is False:
+        lines.append(f"access  {OPEN}")
+    if document.get("protected") and is_verbose:
+        lines.append(f"access  protected; you are {document['user']}")
+    if document.get("at_rest") and is_verbose:
+        lines.append(f"disks   {AT_REST}")
+    return lines
+
+
+def _needs_servers(layout: Layout, document: dict[str, Any]) -> bool:
+    """Whether the metadata servers explain a trouble.  Those of `dfs serve` fail with their disks."""
+    is_one_missing = any(each["role"] == "unreachable" for each in document["meta"])
+    return document["leader"] is None or (is_one_missing and layout.starter is not Starter.SERVE)
+
+
+def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), is_verbose: bool = False) -> str:
     """The summary, the disks, and then the rest.  Advice comes early if it is all there is to do about a trouble."""
+    is_advice_late = bool(health.problems) or health.verdict.tone is Tone.WELL
     advice = advice_lines(health, cluster)
-    early, late = ([], advice) if health.problems or health.verdict.tone is Tone.WELL else (advice, [])
-    lines = [*summary_lines(health, cluster), *early]
+    lines = summary_lines(health, cluster)
+    if not is_advice_late:
+        lines += advice
     if health.layout.disks:
-        lines += ["", _disk_table(health.layout)]
-    markers = "; created buckets and folders count too" if health.files else ""
-    lines += ["", f"files   {health.files}, {format_size(health.bytes)}{markers}"]
+        lines += ["", _disk_table(health.layout, is_verbose)]
+
+    lines += ["", _files_line(health)]
     if room := stored(health, document):
         lines += _labelled("stored", [room])
-    lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]
-    lines += unprotected_lines(health) + backup_lines(health) + version_lines(health.layout)
-    lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
-    if document.get("protected") is not None:
-        lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
+    lines.append(f"repair  {repair(document)}")
+    lines += [f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())]
+    lines += unprotected_lines(health)
+    lines += version_lines(health.layout)
+    lines += _security_lines(document, is_verbose)
     lines += exposure_lines(document)
-    if document.get("at_rest"):
-        lines.append(f"disks   {AT_REST}")
-    return "\n".join([*lines, *late, "", *_servers(document)])
+    if is_verbose:
+        lines += backup_lines(health)
+        lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
+    if is_advice_late:
+        lines += advice
+
+    if is_verbose or _needs_servers(health.layout, document):
+        lines += ["", *_servers(document)]
+    return "\n".join(lines)
 
 
 def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, Any]:
@@ -324,13 +385,16 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
     elif options.check:
         print("".join(f"{printable(sentence)}\n" for sentence in sentences), end="")
     else:
-        print(show(health, document, cluster))
+        print(show(health, document, cluster, options.verbose))
     return 1 if options.check and sentences else 0
 
 
 def _flags(parser: Parser) -> None:
     parser.add_argument(
         "--check", action="store_true", help="for cron: print only the problems, and exit with 1 if there are any"
+    )
+    parser.add_argument(
+        "-v", "--verbose", action="store_true", help="also show the servers, the disks' models, access and encryption"
     )
 
 

@@ -271,7 +271,7 @@ def view(node: str, role: str, term: int, leader: str | None = None, applied: in
 def shown_status(views: list[m.Status], healing: m.Redundancy | None = None) -> str:
     seen = Look(tuple(views), redundancy=healing)
     facts = Facts(layout_of(best_view(views), views), leader=seen.leader, alarms=alarms_of(views), healing=healing)
-    return status.show(judge(facts), seen.document())
+    return status.show(judge(facts), seen.document(), is_verbose=True)
 
 
 class StatusTests(SynchronousTestCase):
@@ -343,15 +343,19 @@ class StatusTests(SynchronousTestCase):
     def test_debt(self) -> None:
         """The debt is one line: how much, how urgent, how fast, how long, what limits it; no time is made up."""
         document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
-        self.assertEqual(status.repair(document), "7 chunks (8 B) with too few copies, 9 with only one")
+        self.assertEqual(status.repair(document), "8 B to copy; some files would not survive another lost disk")
         found = m.Redundancy(2, 8 << 20, 1, 0, 0, False, 2, 4 << 20, 0, 0, "DFS_MOVE_RATE", 2000, ("rebalancing",))
         shown = shown_status([view("meta-1", "leader", 4, "meta-1", 11)], found)
-        line = "copying 4.0 MiB/s, about 2.0 s to go; limited by: DFS_MOVE_RATE"
-        self.assertIn(f"2 chunks (8.0 MiB) with too few copies, 1 with only one; {line}", shown)
+        self.assertIn("repair  8.0 MiB to copy, at 4.0 MiB/s, about 2.0 s to go, limited by: DFS_MOVE_RATE; ", shown)
         self.assertIn("waiting rebalancing", shown)
-        found = m.Redundancy(2, 8 << 20, 1, 1, 2, False, 0, 0, 0, 0, "no room", None, ())
-        line = status.repair(with_redundancy(document, found))
-        self.assertIn("1 WITH NONE, 2 that no server can take now; copying 0 B/s, time to go unknown", line)
+        stuck = m.Redundancy(2, 8 << 20, 0, 0, 2, False, 0, 0, 0, 0, "why", None, ())
+        for found, line in (
+            (evolve(stuck, obstacle=m.RepairObstacle.TOO_FEW_DISKS), "wait for another disk (why)"),
+            (evolve(stuck, obstacle=m.RepairObstacle.NO_FREE_SPACE), "wait for free space (why)"),
+            (evolve(stuck, lost=1), "cannot be copied now (why); SOME DATA CANNOT BE READ"),
+            (evolve(stuck, aside=1, limit=""), "to copy; a part waits for a disk that can take the data"),
+        ):
+            self.assertEqual(status.repair(with_redundancy(document, found)), f"8.0 MiB {line}")
         found = m.Redundancy(0, 0, 0, 0, 0, True, 0, 0, 0, 0, "", None, ())
         self.assertIn("still counting", status.repair(with_redundancy(document, found)))
         found = m.Redundancy(0, 0, 0, 0, 0, False, 0, 0, 0, 0, "", None, ())

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+from attrs import evolve
+
 from dfs.client.context import Context
 from dfs.protocol.messages import (
     ChangeNode,
@@ -72,9 +74,16 @@ class Operator:
             if after == 0 and len(page.events) == PAGE < limit:  # so many begin further back
                 after = max(page.events[-1].sequence - limit, page.oldest - 1, 1)
                 continue
-            for event in page.events:
+            for event in await self._with_wall_times(page.events):
                 yield event
             if not page.events or after == 0:
                 return
             limit -= len(page.events)
             after = page.events[-1].sequence
+
+    async def _with_wall_times(self, events: tuple[Event, ...]) -> tuple[Event, ...]:
+        """A leader of 0.5.0 tells only cluster time.  Counted back from now, that is late by each outage since."""
+        if all(event.wall_ms for event in events):
+            return events
+        offset_ms = int(1000 * self._context.runtime.wall_time()) - await self.cluster_time_ms()
+        return tuple(evolve(event, wall_ms=offset_ms + event.at_ms) for event in events)

@@ -276,6 +276,7 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
         "usual_rate": found.usual,
         "allowed_rate": found.allowed,
         "limit": found.limit,
+        "obstacle": found.obstacle.name.lower() if found.obstacle else None,
         "seconds_left": None if found.left_ms is None else found.left_ms / 1000,
         "paused": list(found.paused),
     }

@@ -258,6 +258,17 @@ class Layout:
             return disk.name
         return f"{disk.path} on {self.machine_name(disk.host)}"
 
+    @property
+    def has_mount_points(self) -> bool:
+        """Whether the owner knows every disk by its mount point."""
+        return self.starter is Starter.SERVE and all(disk.path for disk in self.disks)
+
+    def in_owners_order(self, disks: Iterable[Disk]) -> list[Disk]:
+        """Sort disks by machine and mount point under `dfs serve`, and else by name."""
+        if self.starter is not Starter.SERVE:
+            return sorted(disks, key=lambda disk: in_order(disk.name))
+        return sorted(disks, key=lambda disk: (in_order(self.machine_name(disk.host)), in_order(disk.path)))
+
     def member_name(self, member: Member) -> str:
         """A member of `dfs serve` is called by its disk."""
         disk = next((disk for disk in self.disks if disk.name == member.disk), None)

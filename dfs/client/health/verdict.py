@@ -10,7 +10,7 @@ from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Ve
 from dfs.client.health.facts import Facts
 from dfs.client.health.problems import CHECKING
 from dfs.client.health.survival import awaited, further, limits
-from dfs.client.health.words import count, joined, rounded
+from dfs.client.health.words import count, joined, repair_need, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
@@ -99,7 +99,7 @@ def _progress(facts: Facts, news: Problem | None = None) -> str:
         return "What it held is on the other disks now." if is_gone and is_healed else ""
     if healing.aside:
         part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
-        return f"{part} waits for another {layout.noun} with room."
+        return f"{part} waits for {repair_need(healing.obstacle, layout.noun)}."
     left = f"{format_size(healing.bytes)} are left"
     if healing.left_ms is None:
         return f"{left} to heal. Limited by: {healing.limit}."

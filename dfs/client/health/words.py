@@ -7,6 +7,7 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 
+from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.space import TrashCause, TrashState
 from dfs.protocol.redundancy import Scheme
 
@@ -77,6 +78,12 @@ def rounded(seconds: float) -> str:
 
 def scheme_name(scheme: Scheme) -> str:
     return f"the erasure code {scheme}" if scheme.is_coded else str(scheme)
+
+
+def repair_need(obstacle: RepairObstacle, noun: str = "disk") -> str:
+    """What a repair waits for if no disk can take a copy."""
+    needs = {RepairObstacle.TOO_FEW_DISKS: f"another {noun}", RepairObstacle.NO_FREE_SPACE: "free space"}
+    return needs.get(obstacle, f"a {noun} that can take the data")
 
 
 def trash_warning(trash: TrashState) -> str:

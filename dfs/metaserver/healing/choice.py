@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
-from dfs.metaserver.healing.debt import live_copies
+from dfs.metaserver.healing.debt import NO_FREE_SPACE, TOO_FEW_DISKS, live_copies
 from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.streams import Streams
@@ -29,7 +29,7 @@ from dfs.protocol.values import NodeState
 
 _RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.DRAINED: 1, NodeState.SUSPECT: 2}
 _AWAY = 3
-NO_ROOM = "no node without a replica has room"
+NO_BETTER_PLACE = "no disk would be a better place"
 
 
 def occupied(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> tuple[int, ...]:
@@ -44,6 +44,13 @@ def occupied(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> tuple[int, ..
     sound = {node for node in alone if views[node].state is NodeState.ALIVE}
     holders = (each.nodes for each in chunk.siblings.values())
     return (*chunk.nodes, *(node for nodes in holders for node in nodes if not sound.intersection(nodes) - {node}))
+
+
+def why_no_place(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
+    """Why no node can take a missing piece.  Free space helps only if some working disk has no piece of the chunk."""
+    taken = occupied(chunk, views)
+    working = (node for node, view in views.items() if view.state is NodeState.ALIVE and view.total)
+    return NO_FREE_SPACE if any(node not in taken for node in working) else TOO_FEW_DISKS
 
 
 class CopyChoice:
@@ -102,8 +109,8 @@ class CopyChoice:
                     continue
                 if found is None or found[1] > best:
                     return None, ""  # better to wait than to put two into one rack
-            return (found[0], "") if self._is_better(found[0]) else (None, NO_ROOM)
-        return None, NO_ROOM
+            return (found[0], "") if self._is_better(found[0]) else (None, NO_BETTER_PLACE)
+        return None, why_no_place(self._chunk, self._idle.living)
 
     def _is_better(self, target: int) -> bool:
         """Whether a copy there improves the placement, where that is all that the chunk needs."""
@@ -136,7 +143,7 @@ class CopyChoice:
         )
 
 
-LOST = "no live replica"
+LOST = "no copy is left on a working disk"
 
 
 def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placement.Racks) -> int:
@@ -188,7 +195,7 @@ class ChunkNeeds:
         if live == 0:
             return LOST
         has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, occupied(copies, self._nodes))
-        return "" if has_place else NO_ROOM
+        return "" if has_place else why_no_place(copies, self._nodes)
 
     def reason(self, copies: ChunkCopies) -> str:
         """Why a chunk that needs a copy cannot get one; "" where it can, or needs none."""

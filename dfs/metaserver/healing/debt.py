@@ -16,7 +16,8 @@ from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import counting
 from dfs.metaserver.tables.queries import ChunkCopies
-from dfs.protocol.messages import Redundancy
+from dfs.protocol.messages import Redundancy, RepairObstacle
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
 WINDOW = 10.0
@@ -24,6 +25,18 @@ WINDOW = 10.0
 LEAST = 2.0
 """Seconds of work from which on the usual rate is known."""
 _SLICE = 0.5  # seconds that are summed up in one entry
+
+TOO_FEW_DISKS = "too few disks"
+NO_FREE_SPACE = "no free space on the disks that could take the data"
+OBSTACLES = {TOO_FEW_DISKS: RepairObstacle.TOO_FEW_DISKS, NO_FREE_SPACE: RepairObstacle.NO_FREE_SPACE}
+
+
+def explained(reason: str, scheme: Scheme) -> str:
+    """The reason why a chunk of this scheme is unplaceable, as the owner reads it."""
+    if reason != TOO_FEW_DISKS:
+        return reason
+    needs = "need" if scheme.pieces > 1 and not scheme.is_coded else "needs"
+    return f"{reason}: {scheme} {needs} {scheme.pieces} working disk{'s' * (scheme.pieces > 1)}"
 
 
 class Meter:
@@ -119,6 +132,7 @@ class Work:
     unplaceable: int
     unplaceable_bytes: int
     reason: str
+    obstacle: RepairObstacle = RepairObstacle.OTHER
 
 
 def debt_of(tallies: Iterable[Tally], unplaceable: int, scanning: bool) -> Debt:
@@ -193,4 +207,5 @@ def redundancy(debt: Debt, work: Work, rate: int, usual: int, limits: Allowed, p
         limit=limit_of(debt, work, rate, limits),
         left_ms=None if left is None else int(1000 * left),
         paused=paused,
+        obstacle=work.obstacle,
     )

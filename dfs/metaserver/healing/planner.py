@@ -40,8 +40,8 @@ from attrs import frozen
 from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
-from dfs.metaserver.healing.choice import NO_ROOM, ChunkNeeds, CopyChoice
-from dfs.metaserver.healing.debt import Debt, Work, debt_of, live_copies
+from dfs.metaserver.healing.choice import ChunkNeeds, CopyChoice
+from dfs.metaserver.healing.debt import NO_FREE_SPACE, Debt, Work, debt_of, live_copies
 from dfs.metaserver.healing.drains import Drains, left_behind
 from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy, PendingCopies
@@ -449,7 +449,7 @@ class Planner:
 
     def lacks_room(self) -> bool:
         """Whether some chunk waits for a node with room."""
-        return any(held.reason == NO_ROOM for held in self._unplaceable.held.values())
+        return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
 
     def work(self) -> Work:
         """How many chunks wait, and for what."""

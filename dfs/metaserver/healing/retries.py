@@ -76,7 +76,7 @@ class Retries:
                 yield key
 
 
-BUSY = "every node that has a copy is busy or away"
+BUSY = "every disk that has a copy is busy or away"
 STUCK_SECONDS = 5.0
 VAIN_SECONDS = 10.0
 WORTH = 16  # failed tries that one copy makes up for

@@ -18,8 +18,9 @@ from itertools import islice
 
 from attrs import define, field, frozen
 
-from dfs.metaserver.healing.debt import Tally
+from dfs.metaserver.healing.debt import OBSTACLES, Tally, explained
 from dfs.metaserver.tables.queries import ChunkCopies, Key
+from dfs.protocol.messages import RepairObstacle
 
 ROUND_SECONDS = 60.0  # until the next round where nothing happened
 REST = 10.0  # times as long as the last round took, at least, until such a round
@@ -197,7 +198,11 @@ class Unplaceable:
         """The sums of all of them."""
         return [self.tally, *(each.tally for each in self._sums.values())]
 
-    def summary(self) -> tuple[int, int, str]:
-        """How many chunks there are, their bytes, and the reason of the first."""
-        reason = next(iter(self.held.values())).reason if self.held else ""
-        return len(self), sum(tally.bytes for tally in self.tallies()), reason
+    def summary(self) -> tuple[int, int, str, RepairObstacle]:
+        """How many chunks there are, their bytes, and the reason of the first, in words and as a value."""
+        size = sum(tally.bytes for tally in self.tallies())
+        first = next(iter(self.held.values()), None)
+        if first is None:
+            return len(self), size, "", RepairObstacle.OTHER
+        obstacle = OBSTACLES.get(first.reason, RepairObstacle.OTHER)
+        return len(self), size, explained(first.reason, first.chunk.scheme), obstacle

@@ -13,7 +13,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.commands import NoteEvent
 from dfs.metaserver.database import Database
-from dfs.metaserver.healing.debt import Meter
+from dfs.metaserver.healing.debt import Meter, explained
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.placement.replication import Need
 from dfs.metaserver.tables import schema
@@ -64,7 +64,7 @@ class Activity:
 
     def unplaceable(self, chunk: ChunkCopies, reason: str) -> None:
         """Count a chunk for which no server can take a copy."""
-        self.add(EventKind.SET_ASIDE, 0, chunk.length, reason)
+        self.add(EventKind.SET_ASIDE, 0, chunk.length, explained(reason, chunk.scheme))
 
     def add(self, kind: EventKind, node: int, length: int, why: str) -> None:
         """Add a chunk of ``length`` bytes to the totals of an event."""

@@ -161,6 +161,7 @@ class Event:
     """
     An entry of the cluster's event log.  ``sequence`` counts events from 1; ``at_ms`` is cluster time, ``index`` the
     log entry.  ``count`` and ``bytes`` sum up what one event stands for; ``node`` is a name, "" for none.
+    ``wall_ms`` is what the leader's clock showed then.
     """
 
     sequence: U64
@@ -171,6 +172,7 @@ class Event:
     count: U64
     bytes: U64
     detail: Sentence
+    wall_ms: Annotated[U64, Since(8)] = 0
 
 
 @record
@@ -194,13 +196,22 @@ class GetRedundancy:
     """Ask the leader what is under-replicated, and how repair is going."""
 
 
+class RepairObstacle(enum.IntEnum):
+    """Why no disk can take a missing copy or shard."""
+
+    OTHER = 0  # or there is none, or the leader is too old to tell
+    TOO_FEW_DISKS = 1
+    NO_FREE_SPACE = 2
+
+
 @record
 class Redundancy:
     """``chunks`` lack ``bytes`` of copies: ``single`` of them have one live copy, ``lost`` none, ``aside`` no place for
     another.  ``counting``: scans still run, there may be more.  ``moving`` copies are on their way.  ``rate`` is B/s
     now, ``usual`` what it was when last at work (0: not in this leadership), ``allowed`` what limits leave all nodes
     together (0: no limit).  ``limit`` says what holds healing up, "" where nothing is short; ``left_ms`` how long it
-    takes, None where nobody can tell; ``paused`` what waits for an operator or for time."""
+    takes, None where nobody can tell; ``paused`` what waits for an operator or for time.  ``obstacle`` is that of the
+    first chunk that is ``aside``."""
 
     chunks: U64
     bytes: U64
@@ -215,3 +226,4 @@ class Redundancy:
     limit: Sentence
     left_ms: U64 | None
     paused: Annotated[tuple[Sentence, ...], AtMost(MAX_PAUSED)]
+    obstacle: Annotated[RepairObstacle, Since(8)] = RepairObstacle.OTHER

@@ -86,7 +86,7 @@ class ConversionTests(RealClusterCase):
         self.assertEqual(self.schemes("media/big"), {"4+2"}, self.dfs("stat", "--name", "media/big"))
         self.until(lambda: self.stored() <= 1.55 * os.path.getsize(path), "the end of the copies", 120)
         self.dfs("fsck", "--deep")
-        self.assertRegex(self.dfs("status"), r"1 folder set separately; room for about [1-9]")
+        self.assertRegex(self.dfs("status"), r"1 bucket set separately; free space for about [1-9]")
         self.kill("chunk-2", "chunk-5")
         self.assert_same("media/big", path)
         self.upload(path, "media/again")

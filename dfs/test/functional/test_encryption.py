@@ -80,7 +80,7 @@ class EncryptedServeTests(ServeCase):
             self.until(lambda disk=disk: f"{disk} was removed" in served.errors, "the disk is given up")
             shutil.rmtree(disk)
             os.mkdir(disk)
-        self.until(lambda: self.dfs("status").count("encrypted") == 4, "four encrypted disks")
+        self.until(lambda: self.dfs("status", "-v").count("encrypted") == 4, "four encrypted disks")
         self.assert_readable()
         served.stop()
         self.assert_hidden(disks, cluster_key, bytes.fromhex(cluster_key.decode()))

@@ -108,7 +108,7 @@ class VersionedBucketTests(RansomwareCase):
         minio.create_bucket(Bucket="plain")
         plain = "dfs mirror run plain s3://plain/photos --profile rescue --once"
         self.assertIn("keeps no past", self.type(f"dfs mirror add plain photos\n{plain}")[1])
-        self.assertIn("the target keeps no past", self.dfs("status"))
+        self.assertIn("the target keeps no history", self.dfs("status"))
         before = self.attack()
         self.type(f"{run.splitlines()[1]}\n{plain}")
         self.assertEqual(minio.get_object(Bucket="backup", Key="photos/film")["Body"].read(), b"encrypted")

@@ -25,7 +25,7 @@ class UserTests(RealClusterCase):
         self.dfs("rm", "reports/old", "secret/old")
         self.assert_same("secret/b", path)
         self.assert_all_same({"secret/b": path})
-        self.assertIn("protected; you are admin", self.dfs("status"))
+        self.assertIn("protected; you are admin", self.dfs("status", "-v"))
 
         for words in (("ls",), ("status",), ("put", path), ("get", "reports/a")):
             self.assertRegex(self.other(*words, "--meta", meta, code=7), r"(?s)permission denied.*dfs login")

@@ -216,5 +216,5 @@ class Cluster:
 
     def situation(self) -> str:
         """What the cluster says of itself, for the reader of a failure."""
-        words = (("status",), ("fsck",), ("events", "--limit", "60"))
+        words = (("status", "-v"), ("fsck",), ("events", "--limit", "60"))
         return "\n".join(self.run_dfs(*each, "--dir", self.dir).stdout.decode() for each in words)

@@ -16,7 +16,17 @@ from dfs.cli.commands import rebalance as moves
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.api import Client
-from dfs.protocol.messages import Alarm, Event, EventKind, NodeAnswer, NodeFill, NodeInfo, Rebalanced
+from dfs.protocol.messages import (
+    Alarm,
+    Event,
+    EventKind,
+    NodeAnswer,
+    NodeFill,
+    NodeInfo,
+    Rebalanced,
+    Redundancy,
+    RepairObstacle,
+)
 from dfs.protocol.values import NodeNumber, NodeState
 
 INFO = NodeInfo(
@@ -130,17 +140,20 @@ class ShowTests(SynchronousTestCase):
     def test_rebalance(self) -> None:
         """What is said of a rebalance: its state, what is left, each node's filling."""
         found = Rebalanced(True, False, 100, 7, 7 << 20, 1 << 30, 0, (NodeFill("chunk-1", 734, 1 << 30, 0),))
-        text = moves.show(found, False)
-        self.assertIn("running: 1.0 GiB from nodes 10 % above the mean", text)
-        self.assertIn("73.4 %", text)
-        self.assertIn("would move", moves.show(found, True))
+        repair = Redundancy(0, 0, 0, 0, 0, False, 0, 0, 0, 0, "", None, ())
+        text = moves.show(found, False, {"chunk-1": "/mnt/a"}, repair)
+        self.assertIn("running: 1.0 GiB from disks 10 % above the mean", text)
+        self.assertIn("/mnt/a  73.4 %", text)
+        self.assertNotIn("repair", text)
+        text = moves.show(found, True, {}, evolve(repair, obstacle=RepairObstacle.TOO_FEW_DISKS))
+        self.assertRegex(text, "would move.*\nrepair waits for another disk")
         self.assertEqual(moves.document(found, True)["nodes"][0]["filled_percent"], 73.4)
 
     def test_events(self) -> None:
         """A line an event: time, kind, node, sums, detail."""
-        event = Event(9, 100, 0, EventKind.COPIED, "chunk-1", 12, 12 << 20, "lacked copies")
-        self.assertIn("copied", moves.line(event, 0))
-        self.assertIn("chunk-1  12 chunks, 12.0 MiB  lacked copies", moves.line(event, 0))
-        self.assertEqual(moves.event_document(event, 1000)["at"], "1970-01-01T00:00:01Z")
+        event = Event(9, 100, 0, EventKind.COPIED, "chunk-1", 12, 12 << 20, "lacked copies", wall_ms=1000)
+        self.assertIn("1970-01-01T00:00:01Z  copied", moves.line(event, {}))
+        self.assertIn("/mnt/a  12 chunks, 12.0 MiB  lacked copies", moves.line(event, {"chunk-1": "/mnt/a"}))
+        self.assertEqual(moves.event_document(event)["at"], "1970-01-01T00:00:01Z")
         ended = evolve(event, kind=EventKind.MAINTENANCE_ENDED, count=0, detail="")
-        self.assertNotIn("chunks", moves.line(ended, 0))
+        self.assertNotIn("chunks", moves.line(ended, {}))

@@ -39,12 +39,30 @@ class TextTests(SynchronousTestCase):
         """The line has the scheme and the room, and says when new files are less safe or refused."""
         coding = {"folders": {"/": "3", "a": "2"}, "waiting_bytes": 9, "obstacle": ""}
         for states, found, said in (
-            ((), {}, "room for about 95 B"),
-            ((), coding, "1 folder set separately; room for about 95 B; 9 B wait for their conversion"),
+            ((), {}, "free space for about 95 B"),
+            ((), coding, "1 bucket set separately; free space for about 95 B; 9 B wait for their conversion"),
             (("dead",), {}, "new files get 2 copies while disks are missing"),
             (("full", "full"), {}, "uploads are refused"),
         ):
             self.assertEqual(stored(judge(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}")
+
+    def test_healthy_is_short(self) -> None:
+        """Disks are named and sorted by mount point.  Servers and access are left to -v, and to trouble."""
+        member = {"name": "nasa-1.m1", "address": "a:1", "role": "leader", "applied": 1, "disk": None}
+        document = BLANK | {"leader": "nasa-1.m1", "debt": {"chunks": 0}, "meta": [member]}
+        document |= {"protected": True, "user": "admin"}
+        facts = served(hosts="aaa", files=[COPIES])
+        paths = ("/mnt/10", "/mnt/9", "/data")
+        disks = tuple(evolve(disk, path=path) for disk, path in zip(facts.layout.disks, paths, strict=True))
+        health = evolve(judge(evolve(facts, layout=evolve(facts.layout, disks=disks))), advice=())
+
+        shown = show(health, document)
+        self.assertRegex(shown, "\ndisk +state +used +free\n/data .*\n/mnt/9 .*\n/mnt/10 ")
+        self.assertLessEqual(len([line for line in shown.splitlines() if line]), 10)
+        for word in ("nasa-1", "term", "protected"):
+            self.assertNotIn(word, shown)
+            self.assertIn(word, show(health, document, is_verbose=True))
+        self.assertRegex(show(judge(served("dead", hosts="aaa")), document), "\nnasa-1 +/mnt/1 +dead ")
 
     def test_full_disks_are_one_problem(self) -> None:
         """A trash that ends early for that reason is told, but not counted, and the cure is given once."""
@@ -108,7 +126,7 @@ class StatusTests(SynchronousTestCase):
         return judge(self.do(gather_facts(self.reader.runtime, seen, self.login)))
 
     def shown(self, seen: Look) -> str:
-        return show(self.health(seen), seen.document())
+        return show(self.health(seen), seen.document(), is_verbose=True)
 
     def test_versions(self) -> None:
         """Versions are shown only while they differ, also under a leader that is too old to tell any."""

@@ -143,7 +143,7 @@ class VerdictTests(SynchronousTestCase):
         """The detail says what dfs does, and for how long."""
         for given, words in (
             (served("dead", chunks=5, left_ms=118_000), "5 chunks lack a copy. Healed in about 2 min"),
-            (served("dead", chunks=5, aside=5), "Healing waits for another disk with room."),
+            (served("dead", chunks=5, aside=5), "Healing waits for a disk that can take the data."),
             (facts(chunks=5, single=2), "2 chunks have only one copy."),
             (served("dead", chunks=2, single=2, files=[SHARDS]), "Some files would not survive another loss."),
             (served("dead"), "What it held is on the other disks now."),

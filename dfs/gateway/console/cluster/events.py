@@ -21,19 +21,20 @@ EVENTS = {
     EventKind.MAINTENANCE_ENDED: "{disks} ended maintenance",
     EventKind.REMOVED: "{disks} left the cluster",
     EventKind.COPIED: "Copied {size}",
+    EventKind.SET_ASIDE: "Repair of {size} postponed: {reason}",
     EventKind.REPLICA_LOST: "{disks} lost a copy",
 }
 
 
 def lately(events: Sequence[Event], layout: Layout) -> list[tuple[int, str]]:
-    """Cluster time and sentence, the newest first.  Events of one kind that follow within a minute are one."""
+    """Wall time and sentence, the newest first.  Events of one kind that follow within a minute are one."""
     runs: list[list[Event]] = []
     for event in events:
-        if runs and runs[-1][-1].kind is event.kind and event.at_ms - runs[-1][-1].at_ms < 60_000:
+        if runs and runs[-1][-1].kind is event.kind and event.wall_ms - runs[-1][-1].wall_ms < 60_000:
             runs[-1].append(event)
         elif event.kind in EVENTS:
             runs.append([event])
-    return [(run[-1].at_ms, _sentence(run, layout)) for run in reversed(runs[-MAX_EVENTS:])]
+    return [(run[-1].wall_ms, _sentence(run, layout)) for run in reversed(runs[-MAX_EVENTS:])]
 
 
 def _sentence(run: Sequence[Event], layout: Layout) -> str:
@@ -41,4 +42,5 @@ def _sentence(run: Sequence[Event], layout: Layout) -> str:
     known = [disk for disk in layout.disks if disk.name in nodes]
     names = layout.names(known) + sorted(nodes - {disk.name for disk in known}, key=in_order)
     disks = listed(names) if len(names) <= MAX_NAMED else f"{len(nodes)} {layout.noun}s"
-    return EVENTS[run[0].kind].format(disks=disks, size=format_size(sum(event.bytes for event in run)))
+    size = format_size(sum(event.bytes for event in run))
+    return EVENTS[run[0].kind].format(disks=disks, size=size, reason=run[-1].detail)

@@ -119,8 +119,7 @@ class SafetyPage:
     async def _events(self, signer: Signer, health: Health) -> list[Document]:
         fs = (await self._services.client()).acting_as(signer.access_key)
         events = [event async for event in fs.operator.events(limit=EVENTS)]
-        began_ms = int(1000 * self._services.runtime.wall_time()) - await fs.cluster_time_ms()
-        return [{"at": began_ms + at_ms, "text": text} for at_ms, text in lately(events, health.layout)]
+        return [{"at": wall_ms, "text": text} for wall_ms, text in lately(events, health.layout)]
 
     async def _refresh(self) -> None:
         services = self._services

@@ -132,7 +132,7 @@ def machines(health: Health) -> list[dict[str, Any]]:
             "name": layout.machine_name(host),
             "rack": disks[0].rack,
             "is_down": layout.is_down(host),
-            "disks": [_disk(disk, layout, unhealed, alarmed.get(disk.name)) for disk in disks],
+            "disks": [_disk(disk, layout, unhealed, alarmed.get(disk.name)) for disk in layout.in_owners_order(disks)],
         }
         for host, disks in layout.machines.items()
     ]

@@ -220,7 +220,7 @@ class HealthTests(BrowserCase):
         self.told("began", "nearly full")
         fill("second", -(1 << 20))
         self.agree("full", "The disks are full. Uploads are refused.", ["full"], losses, can_upload=False)
-        self.assertNotIn("room for", self.dfs("status"))
+        self.assertNotIn("free space for about", self.dfs("status"))
         self.told("began", "Uploads are refused")
         self.dfs("rm", "photos/large")
         self.told("began", "The trash ends early")

@@ -88,7 +88,7 @@ class SafetyTests(BrowserCase):
 
     def lose_and_replace(self, path):
         subprocess.run(["umount", "--lazy", path], check=True)
-        self.sees(".verdict", "Some files lack a shard or copy. Healing waits for another disk with room.")
+        self.sees(".verdict", "Some files lack a shard or copy. Healing waits for another disk.")
         self.sees("h1", f"{path} on m1 has failed. No file is lost.")
         self.sees(".legend", "24 with 3 of 4 shards")
         expect(self.page.locator(".disk.lost")).to_have_attribute("data-name", "m1-3")

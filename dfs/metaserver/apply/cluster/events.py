@@ -7,7 +7,7 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import NoteEvent, filled
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import clock, schema
 from dfs.metaserver.tables.records import EventRecord, EventsAndBalance
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.limits import MAX_SENTENCE
@@ -49,9 +49,13 @@ def page(store: IKeyValueStore, after: int, limit: int) -> EventPage:
     """Events above ``after``, oldest first; with ``after`` 0 the newest ``limit``."""
     kept = care(store)
     first = max(kept.first, after + 1 if after else kept.next - limit)
-    events = tuple(_event(*each) for each in schema.EVENTS.page(store, max(0, limit), start=(first,)))
-    return EventPage(events, kept.first)
+    rows = schema.EVENTS.page(store, max(0, limit), start=(first,))
+    clocks = clock.read(store) if rows else ()
+    return EventPage(tuple(_event(sequence, record, clocks) for sequence, record in rows), kept.first)
 
 
-def _event(sequence: int, record: EventRecord) -> Event:
-    return filled(Event, record, sequence=sequence, kind=EventKind(record.kind))
+def _event(sequence: int, record: EventRecord, clocks: clock.Clocks) -> Event:
+    # A leader records its clock before it does anything else, possibly in the same millisecond.
+    last_stamp = record.at_ms * 1000 + 999
+    wall_ms = clock.wall_time(clocks, last_stamp)
+    return filled(Event, record, sequence=sequence, kind=EventKind(record.kind), wall_ms=wall_ms)

@@ -13,6 +13,7 @@ from dfs.metaserver.tables.records import DesiredState, Standing
 from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import ChunkCommit, DurableReplica, EventKind
 from dfs.protocol.messages.chunks import AddReplicas
@@ -303,6 +304,19 @@ class EventTests(StandingCase):
         self.assertEqual((event.kind, event.node, event.index), (EventKind.RETURNED, "chunk-2", self.bench.index))
         self.assertEqual(event.at_ms, self.bench.machine.head.time_ms)
         self.assertEqual(self.kinds()[-2:], [EventKind.DEAD, EventKind.RETURNED])
+
+    def test_wall_time_outlasts_an_outage(self) -> None:
+        """An event keeps its wall time although cluster time has stood still since."""
+        before_ms = 1_800_000_000_000
+        after_ms = before_ms + 86_400_000
+        self.bench.do(commands.PinMember(pin_of(LEVEL), bytes(16)))
+        for wall_ms, command in ((before_ms, commands.NodeDied(2)), (after_ms, commands.NodeReturned(2))):
+            self.bench.time_ms += 10
+            self.bench.do(commands.SetClock(wall_ms))
+            self.bench.do(command)
+        died, returned = eventlog.page(self.bench.machine.store, 0, 2).events
+        self.assertApproximates(died.wall_ms, before_ms, 100)
+        self.assertApproximates(returned.wall_ms, after_ms, 100)
 
     def test_bounded(self) -> None:
         """The log keeps the newest; pages follow one another without a gap."""

@@ -8,6 +8,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.healing.choice import CopyChoice
+from dfs.metaserver.healing.debt import NO_FREE_SPACE, TOO_FEW_DISKS
 from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
@@ -77,7 +78,19 @@ class ChooseTests(SynchronousTestCase):
         self.assertEqual(self.choose(idle(views, 777)), (None, ""))
         target, reason = self.choose(idle(living(1, full=1000)))
         self.assertIsNone(target)
-        self.assertIn("has room", reason)
+        self.assertEqual(reason, NO_FREE_SPACE)
+
+    def test_too_few_disks_or_no_free_space(self) -> None:
+        """Free space is blamed only if a working disk without a copy lacks it."""
+        for state, free, reason in (
+            (NodeState.ALIVE, 0, NO_FREE_SPACE),
+            (NodeState.DEAD, GIB, TOO_FEW_DISKS),
+            (NodeState.DRAINING, GIB, TOO_FEW_DISKS),
+        ):
+            views = living(1, nodes=3)
+            views[3] = evolve(views[3], state=state, free=free)
+            self.assertEqual(self.choose(idle(views)), (None, reason), state)
+        self.assertEqual(self.choose(idle(living(1, nodes=2, full=2))), (None, TOO_FEW_DISKS))
 
     def test_those_that_take_some_chunks_only(self) -> None:
         """S13, S20: a node with room for this chunk, though not for any, is found where it is the only one, or the only

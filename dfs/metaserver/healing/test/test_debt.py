@@ -152,7 +152,8 @@ class ClusterTests(SynchronousTestCase):
         cluster.world.run(12.0)
         found = cluster.done(m.GetRedundancy(), m.Redundancy)
         self.assertEqual((found.chunks, found.aside, found.left_ms), (1, 1, None))
-        self.assertIn("has room", found.limit)
+        self.assertEqual(found.limit, "too few disks: 3 copies need 3 working disks")
+        self.assertIs(found.obstacle, m.RepairObstacle.TOO_FEW_DISKS)
         cluster.world.run(150.0)
         told = [each for each in self.events(cluster) if each[0] is m.EventKind.SET_ASIDE]
         self.assertEqual(told, [(m.EventKind.SET_ASIDE, 1, found.limit)])

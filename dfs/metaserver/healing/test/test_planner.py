@@ -145,7 +145,7 @@ class PlannerTests(SynchronousTestCase):
         self.assertEqual((debt.chunks, debt.unplaceable), (3, 3))
         found = self.planner.state_of((1 << 48 | 1, 0), 1.0)
         self.assertEqual((found.healing, found.seconds), (Healing.ASIDE, ROUND_SECONDS - 1.0))
-        self.assertIn("room", str(found.words))
+        self.assertIn("no free space", str(found.words))
         self.planner.node(view(6))
         self.assertEqual(self.heal(), 3)
         self.assertEqual(self.planner.debt().chunks, 0)
@@ -235,7 +235,7 @@ class PlannerTests(SynchronousTestCase):
         self.begin(*(view(n, NodeState.DEAD) for n in (1, 2, 3)), view(4), view(5))
         self.assertEqual(self.turn(), [])
         self.assertEqual(self.planner.debt().lost, 1)
-        self.assertEqual(self.planner.state_of((1 << 48 | 1, 0), 0.0).words, ("no live replica",))
+        self.assertEqual(self.planner.state_of((1 << 48 | 1, 0), 0.0).words, ("no copy is left on a working disk",))
         self.planner.node(view(2))
         self.assertEqual(self.heal(), 2)
 

@@ -77,7 +77,7 @@ class StandStillTests(AsideCase):
         self.heal()
         for key, each in self.table.chunks.items():
             found = self.planner.state_of(key, 50.0, each)
-            self.assertEqual((found.healing, found.words), (Healing.ASIDE, ("no live replica",)))
+            self.assertEqual((found.healing, found.words), (Healing.ASIDE, ("no copy is left on a working disk",)))
 
     def test_those_without_a_place_first(self) -> None:
         """S13: the same behind chunks that lie on all nodes with room; more urgent they may be, they are waited for by
