@@ -42,6 +42,7 @@ PACKAGES = {
     "iptables": "iptables",
     "linux.uml": "user-mode-linux",
     "losetup": "mount",
+    "mergerfs": "mergerfs",
     "mkfs.ext4": "e2fsprogs",
     "mkfs.xfs": "xfsprogs",
     "mkfs.btrfs": "btrfs-progs",

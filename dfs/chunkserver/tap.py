@@ -21,6 +21,7 @@ from dfs.chunkserver.files.identity import open_folder
 from dfs.chunkserver.server import ChunkServer
 from dfs.disk.direct import DirectDisk
 from dfs.disk.errors import DiskError
+from dfs.disk.file_systems import warn_of_file_system
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING, DiskKeys, WrongKey
 from dfs.disk.overlay import OverlayDisk
@@ -81,6 +82,8 @@ class Options(DaemonOptions):
         except (RefusedStart, WrongKey, DFSError, DiskError) as error:
             refuse(str(error))
         config = self.config
+        if self.parent is not None:  # `dfs serve` warns by itself
+            warn_of_file_system(config.data)
         if self.parent is not None and os.path.exists(f"{config.data}/identity"):  # `dfs serve` checks by itself
             check_upgrade(RealDisk(), [config.data], cluster_id_of(config.key), config.meta)
 

@@ -8,6 +8,7 @@ from attrs import evolve, frozen
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
+from dfs.disk.file_systems import warn_of_file_system
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
@@ -82,6 +83,8 @@ class Options(DaemonOptions):
         config = self.meta_config(settings, RealDisk())
         self.check_user(config.folder, "raft/identity")
         warn_of_open_key(self["key-file"])
+        if self.parent is not None:  # `dfs serve` warns by itself
+            warn_of_file_system(config.folder)
         if self.parent is not None and os.path.exists(f"{config.folder}/raft/identity"):  # `dfs serve` checks by itself
             others = [address for name, address in config.peers.items() if name != config.node]
             check_upgrade(RealDisk(), [config.folder], config.cluster_id, others)

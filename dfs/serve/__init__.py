@@ -15,6 +15,7 @@ frozen values; the other modules observe those values, and act on the result.
     disk              one named folder, watched from a thread of its own
     machine           the disks of this machine and what they know together
     admission         whether an empty folder is a new disk (pure)
+    unsafe_folders    what to name in the place of an unsafe file system; which disks share a drive (pure)
     clones            which of two copies of a disk is served (pure)
     folder_trouble    why a folder is not used (pure)
     last_served       what the machine has served, kept on none of the disks

@@ -1,7 +1,8 @@
 """Whether an empty folder is a new disk. Pure.
 
 An empty mount point looks like a new disk, but what is stored there fills the system disk and vanishes under the next
-mount. So an empty folder is refused whenever something says that a file system belongs there.
+mount. So an empty folder is refused whenever something says that a file system belongs there.  So is one on a
+file system that does not keep what was synced.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import field, frozen
 
+from dfs.disk.file_systems import is_within
+from dfs.serve import unsafe_folders
 from dfs.serve.folder_trouble import Cause, Trouble
-from dfs.serve.mounts import FileSystem, is_within
+from dfs.serve.mounts import FileSystem
 from dfs.serve.record import KnownDisk
 from dfs.serve.volumes import goes_with_container
 
@@ -23,7 +26,7 @@ MOUNT_FOLDERS = ("/mnt", "/media")
 class Surroundings:
     """What is known beside the folder itself.
 
-    :ivar used: the file systems of the disks in use, by path.
+    :ivar used: the file systems of the disks in use, by real path.
     :ivar absent: the disks of this machine that were not found.
     :ivar mount_points: those that /etc/fstab or an earlier start name.
     :ivar named_mounts: the named folders that are mount points now.
@@ -50,6 +53,9 @@ def objection(
     if not exists and (mounts := {disk.mount for disk in around.absent if disk.path == path}):
         is_mounted_above = found.mount in mounts - {"/"}
         return Trouble(Cause.NO_FOLDER if is_mounted_above and not any_folder else Cause.MISSING)
+    for other, used in around.used.items():
+        if unsafe_folders.is_part_of(path, other, used):  # each server would delete the other's chunks
+            return Trouble(Cause.IN_POOLED_DISK, other)
     if any_folder:
         return None
 
@@ -59,6 +65,8 @@ def objection(
         return Trouble(Cause.UNMOUNTED)
     if _is_unmounted_on_host(found, around):
         return Trouble(Cause.UNMOUNTED_ON_HOST)
+    if found.is_unsafe:
+        return Trouble(Cause.UNSAFE, unsafe_folders.message(path, found, is_in_use=False))
     for other, used in around.used.items():
         if used.device == found.device:
             return Trouble(Cause.SAME_DEVICE, other)

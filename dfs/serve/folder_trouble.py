@@ -19,6 +19,8 @@ class Cause(enum.Enum):
     UNMOUNTED_ON_HOST = f"{ON_HOST} {ANY_FOLDER}"
     TRANSIENT = "would be deleted with the container: name the volume {} instead"
     SAME_DEVICE = "is on the same disk as {}, so both count as one and it stays unused"
+    UNSAFE = f"{{}} {ANY_FOLDER}"
+    IN_POOLED_DISK = "is a part of the disk {}, whose pool shows it there: name a folder with another name"
     SILENT = "does not answer"
     UNUSABLE = "{}"
     GONE = "is gone: mount its disk again, or a new one"

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from types import MappingProxyType
 
+from dfs.disk.file_systems import is_within
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import (
     MAX_LABEL,
@@ -19,10 +20,10 @@ from dfs.protocol.messages.safety import (
     nothing_mounted,
 )
 from dfs.runtime.local_cluster import BESIDE_MINIO
+from dfs.serve import unsafe_folders
 from dfs.serve.contents import FolderContents
 from dfs.serve.folder_trouble import ON_HOST, Cause, Trouble
 from dfs.serve.machine import Machine
-from dfs.serve.mounts import is_within
 from dfs.serve.set_aside import KeptFolder, Standing
 from dfs.serve.volumes import goes_with_container
 
@@ -41,11 +42,9 @@ def report(
     :param too_small: see MetadataDisks.
     :param shortage: see ReportDisks.
     """
-    present = [
-        _label(record.name, seen, machine.name)
-        for disk, record in machine.in_use()
-        if (seen := disk.contents) is not None and disk.is_present
-    ]
+    found = {record.name: disk.contents for disk, record in machine.in_use() if disk.contents and disk.is_present}
+    drives = unsafe_folders.drive_names({name: seen.file_system for name, seen in found.items()})
+    present = [_label(name, seen, drives[name], machine.name) for name, seen in found.items()]
     absent = [DiskLabel(name, _text(known.path), machine=machine.name) for name, known in machine.absent().items()]
 
     doubtful = (folder for folder in kept if folder.standing is Standing.DOUBTFUL)
@@ -69,6 +68,16 @@ def superseded(machine: Machine, kept: Collection[KeptFolder]) -> tuple[Supersed
     """The folders of former members that nothing needs, and that only the owner may delete."""
     folders = [folder for folder in kept if folder.standing is Standing.SUPERSEDED][:MAX_SUPERSEDED]
     return tuple(SupersededFolder(machine.shown_host, _text(each.path), each.length) for each in folders)
+
+
+def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
+    """The disks in use whose file system does not keep what was synced."""
+    in_use = [disk.contents for disk, _ in machine.in_use() if disk.contents and disk.is_present]
+    return tuple(
+        _folder(seen.path, f"{seen.path} {unsafe_folders.message(seen.path, seen.file_system, is_in_use=True)}")
+        for seen in in_use[:MAX_LABELS]
+        if seen.file_system.is_unsafe
+    )
 
 
 def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: bool = False) -> UnusedFolder:
@@ -95,6 +104,8 @@ def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:
         return f"{path} {ON_HOST}"
     if trouble.cause in (Cause.MISSING, Cause.UNMOUNTED):
         return nothing_mounted(path)
+    if trouble.cause is Cause.UNSAFE:
+        return f"{path} {trouble.detail}"
     return trouble.message(path)
 
 
@@ -126,11 +137,10 @@ def _exposed(path: str, drive: str) -> str:
     return f"MinIO can erase {path}, which it takes for a bucket: stop dfs, run `{command}`, and serve that folder"
 
 
-def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:
+def _label(name: str, seen: FolderContents, drive: str, machine: str) -> DiskLabel:
     model, serial, is_rotational = seen.hardware
     path = _text(seen.path)
-    drive = _text(seen.file_system.device)
-    return DiskLabel(name, path, drive, _text(model), _text(serial), _text(machine), is_rotational)
+    return DiskLabel(name, path, _text(drive), _text(model), _text(serial), _text(machine), is_rotational)
 
 
 def _text(text: str, limit: int = MAX_LABEL) -> str:

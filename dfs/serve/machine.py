@@ -32,7 +32,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
-from dfs.serve import network
+from dfs.serve import network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by
 from dfs.serve.clones import Clone, goes_before
 from dfs.serve.contents import FolderContents, look
@@ -506,6 +506,10 @@ class Machine:
             self._log(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
         elif not record.has_chunks and disk.path != self.options.metadata:
             self._log(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
+        if seen.file_system.is_unsafe:
+            self._log(f"{disk.path} {unsafe_folders.message(seen.path, seen.file_system, is_in_use=True)}")
+        elif seen.file_system.risk is not None:
+            self._log(f"{disk.path} is on {seen.file_system.risk.description}")
         disk.use(record)
         self._retired.discard(disk.path)
         known = KnownDisk(seen.path, seen.file_system.mount, root=seen.file_system.root)
@@ -691,7 +695,7 @@ class Machine:
     def _objection(self, seen: FolderContents) -> Trouble | None:
         named = [disk.contents for disk in self.disks if disk.contents]
         around = Surroundings(
-            used={disk.path: disk.contents.file_system for disk, _ in self.in_use() if disk.contents},
+            used={disk.contents.path: disk.contents.file_system for disk, _ in self.in_use() if disk.contents},
             # A metadata disk on the root file system cannot be unmounted.  It is gone, as after a reinstall.
             absent=[at for name, at in self.absent().items() if not (is_metadata_disk(name) and at.mount == "/")],
             mount_points=self._mount_points,

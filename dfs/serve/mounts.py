@@ -12,6 +12,17 @@ from typing import NamedTuple
 from attrs import frozen
 
 from dfs.disk.errors import DiskError
+from dfs.disk.file_systems import (
+    MERGERFS,
+    POOLS,
+    Mount,
+    Risk,
+    mount_of,
+    mounts_in,
+    read_mount_table,
+    risk_of,
+    unescaped,
+)
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import replace_file
 
@@ -24,63 +35,92 @@ MAX_REMEMBERED = 256
 class FileSystem:
     """:ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool.
     :ivar root: which folder of the file system or subvolume is mounted.  Only a bind mount has another one than "/".
-    :ivar is_tmpfs: a whole tmpfs is mounted, and not one of its folders.
+    :ivar kind: as in the mount table.
+    :ivar risk: why it may lose what was synced, or None.
+    :ivar branches: the folders that a pool is made of, if they can be seen from here.
+    :ivar drives: the devices at the bottom of a pool, a logical volume or a RAID; else just ``device``.
     """
 
     mount: str
     device: str
     root: str = "/"
-    is_tmpfs: bool = False
+    kind: str = ""
+    risk: Risk | None = None
+    branches: tuple[str, ...] = ()
+    drives: frozenset[str] = frozenset()
+
+    @property
+    def is_tmpfs(self) -> bool:
+        """Whether a whole tmpfs is mounted, and not one of its folders."""
+        return self.kind == "tmpfs" and self.root == "/"
+
+    @property
+    def is_pool(self) -> bool:
+        return self.kind in POOLS
+
+    @property
+    def is_unsafe(self) -> bool:
+        return self.risk is not None and self.risk.is_unsafe
 
 
 def file_system_of(path: str) -> FileSystem:
     """The file system that holds a real path, or would hold it if it were made. Raises OSError."""
-    return find(_mountinfo(), path)
+    return find(read_mount_table(), path)
 
 
 def mount_points() -> set[str]:
     """Raises OSError."""
-    return {_unescaped(line.split(" ")[4]) for line in _mountinfo().splitlines()}
+    return {mount.point for mount in mounts_in(read_mount_table())}
 
 
-def _mountinfo() -> str:
-    with open("/proc/self/mountinfo", "rb") as file:
-        return os.fsdecode(file.read())
+def find(table: str, path: str, system: str = "/sys") -> FileSystem:
+    """Like :func:`file_system_of`, by this mount table."""
+    mount = mount_of(table, path)
+    subvolume = next((each.removeprefix("subvol=") for each in mount.options if each.startswith("subvol=/")), "")
+    root = mount.root.removeprefix(subvolume.rstrip("/")) or "/"
+
+    branches = _branches(mount)
+    below = [mount_of(table, branch) for branch in branches]
+    if any(each.kind in POOLS for each in below):  # the drives of a pool of pools are not followed
+        branches = ()
+    devices = [_device(each, system) for each in (below if branches else [mount])]
+    drives = frozenset(drive for device in devices for drive in _drives_below(device))
+    return FileSystem(mount.point, _device(mount, system), root, mount.kind, risk_of(mount), branches, drives)
 
 
-def find(mountinfo: str, path: str, system: str = "/sys") -> FileSystem:
-    """See proc(5) for the lines. Of several mounts that cover a path the last one hides the others."""
-    found = FileSystem("/", "")
-    for line in mountinfo.splitlines():
-        head, _, tail = line.partition(" - ")
-        _, _, number, root, mount, *_ = head.split(" ")
-        kind, source, *_ = tail.split(" ")
-        mount = _unescaped(mount)
-        if is_within(path, mount) and (mount != "/" or found.mount == "/"):
-            if subvolume := re.search(r",subvol=(/[^,]+)", tail):
-                root = root.removeprefix(subvolume[1]) or "/"
-            device = _device(number, kind, _unescaped(source), system)
-            found = FileSystem(mount, device, _unescaped(root), (kind, root) == ("tmpfs", "/"))
-    return found
+def _branches(mount: Mount) -> tuple[str, ...]:
+    """The real paths of a mergerfs pool's branches.  The mount table only has an abbreviation of them."""
+    if mount.kind != MERGERFS or mount.root != "/":
+        return ()
+    try:
+        listed = os.fsdecode(os.getxattr(os.path.join(mount.point, ".mergerfs"), "user.mergerfs.branches"))
+    except OSError:  # it was mounted without extended attributes
+        return ()
+    paths = [re.sub(r"=(RW|RO|NC)(,\w+)?$", "", each) for each in listed.split(":")]
+    are_here = all(os.path.isabs(each) and os.path.isdir(each) for each in paths)  # a container is told the host's
+    return tuple(map(os.path.realpath, paths)) if are_here else ()
 
 
-def is_within(path: str, folder: str) -> bool:
-    return f"{path}/".startswith(f"{folder.rstrip('/')}/")
+def _device(mount: Mount, system: str) -> str:
+    if mount.kind == "zfs":
+        return f"zfs:{mount.source.partition('/')[0]}"
+    if not mount.number:
+        return ""
+    block = os.path.realpath(f"{system}/dev/block/{mount.number}")
+    if not os.path.exists(block) and mount.source.startswith("/dev/"):  # btrfs makes up a number for each file system
+        block = os.path.realpath(f"{system}/class/block/{os.path.basename(os.path.realpath(mount.source))}")
+    return _whole_drive(block) if os.path.exists(block) else mount.number
 
 
-def _unescaped(text: str) -> str:
-    return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), text)
+def _whole_drive(block: str) -> str:
+    return os.path.dirname(block) if os.path.exists(f"{block}/partition") else block
 
 
-def _device(number: str, kind: str, source: str, system: str) -> str:
-    if kind == "zfs":
-        return f"zfs:{source.partition('/')[0]}"
-    block = os.path.realpath(f"{system}/dev/block/{number}")
-    if not os.path.exists(block) and source.startswith("/dev/"):  # btrfs makes up a number for each file system
-        block = os.path.realpath(f"{system}/class/block/{os.path.basename(os.path.realpath(source))}")
-    if os.path.exists(f"{block}/partition"):
-        return os.path.dirname(block)
-    return block if os.path.exists(block) else number
+def _drives_below(device: str) -> set[str]:
+    """The drives that an encrypted volume, a logical volume or a RAID lies on.  Of any other device, itself."""
+    names = _names(f"{device}/slaves") if os.path.isabs(device) else []
+    below = (_whole_drive(os.path.realpath(f"{device}/slaves/{name}")) for name in names)
+    return {drive for each in below for drive in _drives_below(each)} or {device}
 
 
 class Hardware(NamedTuple):
@@ -95,10 +135,9 @@ def hardware_of(device: str, udev: str = "/run/udev/data") -> Hardware:
     """Of a FileSystem's ``device``.  It reads only what the kernel and udev have cached, so no drive is woken."""
     if not os.path.isabs(device):
         return Hardware()
-    below = _names(f"{device}/slaves")
-    if len(below) == 1:  # an encrypted or logical volume on one drive
-        block = os.path.realpath(f"{device}/slaves/{below[0]}")
-        return hardware_of(os.path.dirname(block) if os.path.exists(f"{block}/partition") else block, udev)
+    below = _drives_below(device)
+    if len(below) == 1:  # also an encrypted or logical volume on one drive
+        (device,) = below
     lines = _content(f"{udev}/b{_content(f'{device}/dev')}").splitlines()
     known = dict(line.removeprefix("E:").partition("=")[::2] for line in lines)
     model = known.get("ID_MODEL", "").replace("_", " ") or _content(f"{device}/device/model")
@@ -129,7 +168,7 @@ def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:
             rows = [line.split() for line in os.fsdecode(file.read()).splitlines()]
     except OSError:
         return set()
-    return {_unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
+    return {unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
 
 
 def _memory(name: str) -> str:

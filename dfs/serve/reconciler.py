@@ -18,7 +18,7 @@ from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
-from dfs.protocol.messages.safety import SUPERSEDED_LEVEL
+from dfs.protocol.messages.safety import SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded
@@ -250,6 +250,8 @@ class Reconciler:
         report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
         if served.level >= SUPERSEDED_LEVEL:
             report = evolve(report, superseded=labels.superseded(self._machine, kept))
+        if served.level >= UNSAFE_LEVEL:
+            report = evolve(report, unsafe=labels.unsafe(self._machine))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))
 
     # ---- where the members are

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 
+from dfs.disk.file_systems import is_within
 from dfs.runtime.container import platform
 from dfs.runtime.local_cluster import BESIDE_MINIO, DISK_FILE
 from dfs.serve import mounts
@@ -31,7 +32,7 @@ def for_files() -> list[str]:
 
 
 def _awaits(folder: str) -> bool:
-    if mounts.is_within(BITNAMI, folder):  # a new volume above it gets the image's folders
+    if is_within(BITNAMI, folder):  # a new volume above it gets the image's folders
         return True
     try:
         names = set(os.listdir(folder))

@@ -222,7 +222,7 @@ def _flags(parser: Parser) -> None:
         type=_gateway_processes,
         help="spread a busy gateway over up to N processes (DFS_GATEWAY_PROCESSES; default: half the cores, at most 4)",
     )
-    add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
+    add("--any-folder", action="store_true", help="use each folder, even on the system disk, a shared or unsafe one")
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
     add("--read-only", action="store_true", help="serve what these disks hold, even a minority, and change nothing")
     add("--recover", action="store_true", help="most metadata members are lost for good: go on from one, or a backup")

@@ -31,7 +31,8 @@ class EntryTests(SynchronousTestCase):
     def mount(self, roots):
         """:param roots: by mount point."""
         lines = [f"2 1 0:2 {root} {at} rw - {'tmpfs' if root == TMPFS else 'xfs'} x rw" for at, root in roots.items()]
-        self.patch(mounts, "_mountinfo", lambda: "\n".join(["1 0 0:1 / / rw - overlay overlay rw", *lines]))
+        table = "\n".join(["1 0 0:1 / / rw - overlay overlay rw", *lines])
+        self.patch(mounts, "read_mount_table", lambda: table)
 
     def test_tmpfs(self):
         """It goes with the container, so it is not preferred to a volume, and is not offered as one."""

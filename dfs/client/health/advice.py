@@ -20,11 +20,11 @@ from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
 from dfs.client.health.room import fitting, tables_length
-from dfs.client.health.words import count, joined, listed, sentence_of
+from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
-from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA, is_metadata_disk
@@ -457,6 +457,26 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
 # ---- alarms that no other problem explains
 
 
+def leave_unsafe_folder(subject: str, layout: Layout) -> list[Advice]:
+    """:param subject: HOST:PATH of a disk, or else of the folder of --metadata."""
+    disk = next((disk for disk in layout.disks if subject == f"{disk.host}:{disk.path}"), None)
+    if disk is None:
+        return [Advice("Start `dfs serve` again, with another folder for --metadata.")]
+    if disk.is_leaving:
+        return [Advice("Wait: its files are being moved to the other disks.")]
+
+    add = add_disk(layout, "Add the new folders, and keep this one for now.")
+    retire = ("dfs", "retire", disk.name)
+    left = sum(other.is_working for other in layout.disks if other is not disk)
+    if not left:
+        return [add, Advice("Then `dfs status` says how to move its files to them.")]
+    if left >= DEFAULT_COPIES:
+        return [add, Advice("Once they are added, move its files.", commands=(retire,))]
+    reason = f"With the {count(left, 'disk')} left now, files then have {scheme_name(Scheme.copies(left))}."
+    lower = ("dfs", "redundancy", "/", str(left), "--yes")
+    return [add, Advice("Once they are added, move its files.", reason, (lower, retire))]
+
+
 def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | None) -> list[Advice]:
     """Empty if the alarm's own sentence says all that is known."""
     is_served = layout.starter is Starter.SERVE
@@ -473,6 +493,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
             add_disk(layout, f"Add a {layout.noun}."),
             Advice("Or end the drain.", commands=(("dfs", "node", "undrain", subject),)),
         ]
+    if kind is ProblemKind.UNSAFE_FOLDER:
+        return leave_unsafe_folder(subject, layout)
     if kind is ProblemKind.REPLACED_FOLDER:
         mount = "If the old disk is not mounted, mount it"
         mount += "." if is_served else ", and start its server again."

@@ -256,7 +256,7 @@ class RealDiskTests(SynchronousTestCase):
     def test_no_inodes(self) -> None:
         """A disk that takes no new file has no free space, unless its file system does not count files."""
         found = {"f_blocks": 9, "f_frsize": 10, "f_bavail": 5, "f_bfree": 5}
-        for files, free_files, free in ((100, 1, 50), (100, 0, 0), (0, 0, 50)):
+        for files, free_files, free in ((100, 1, 50), (100, 0, 0), (0, 0, 50), (100, -1, 50)):
             counted = SimpleNamespace(**found, f_files=files, f_favail=free_files)
             self.patch(os, "statvfs", lambda path, counted=counted: counted)
             self.assertEqual(self.disk.space(self.root), Space(90, free, free > 0))

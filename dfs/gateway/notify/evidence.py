@@ -81,7 +81,7 @@ class Evidence:
                 left = {host.strip("[]") for host in layout.machines}
                 is_retired = layout.starter is Starter.SERVE and host_of(problem.subject).strip("[]") not in left
                 return problem.subject in self.gateways or is_retired
-            case ProblemKind.UNUSED_FOLDER:
+            case ProblemKind.UNUSED_FOLDER | ProblemKind.UNSAFE_FOLDER:
                 hosts = [host for host in layout.machines if problem.subject.startswith(f"{host}:")]
                 there = [disk for disk in layout.disks if problem.subject == f"{disk.host}:{disk.path}"]
                 return all(_machine_answers(health, host) for host in hosts) and _any_is_sound(there)

@@ -92,6 +92,10 @@ def _unused(leader: Leader, is_set_aside: bool = False, is_exposed: bool = False
     return {f"{host}:{each.path}": each.sentence for host, each in wanted}
 
 
+def _unsafe(leader: Leader) -> dict[str, str]:
+    return {f"{report.host}:{each.path}": each.sentence for report in _reports(leader) for each in report.unsafe}
+
+
 FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.HEALING: _singles,
     ProblemKind.DRAIN: _drains,
@@ -100,6 +104,7 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.UNUSED_FOLDER: _unused,
     ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
     ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
+    ProblemKind.UNSAFE_FOLDER: _unsafe,
     ProblemKind.MEMORY: _shortages,
     ProblemKind.SPLIT_BRAIN: _strays,
 }

@@ -53,6 +53,7 @@ class ProblemKind(enum.StrEnum):
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
+    UNSAFE_FOLDER = "unsafe-folder"  # HOST:PATH
     MEMORY = "memory"  # the host
     HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
@@ -125,6 +126,7 @@ class SupersededFolder:
     length: U64
 
 
+UNSAFE_LEVEL = 8
 SUPERSEDED_LEVEL = 8
 SupersededFolders = Annotated[tuple[SupersededFolder, ...], AtMost(MAX_SUPERSEDED), Since(SUPERSEDED_LEVEL)]
 
@@ -139,7 +141,8 @@ class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
     its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet.
     ``shortage`` says that the kernel has lately killed a server there for lack of memory, or that the indexes are
-    about to fill it.  ``stray`` is the host of a machine that seems dead, but serves a state of its own."""
+    about to fill it.  ``stray`` is the host of a machine that seems dead, but serves a state of its own.
+    ``unsafe`` has the disks in use whose file system does not keep what was synced."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
@@ -148,6 +151,7 @@ class ReportDisks:
     shortage: Annotated[Sentence, Since(7)] = ""
     stray: Annotated[Address, Since(7)] = ""
     superseded: SupersededFolders = ()
+    unsafe: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS), Since(UNSAFE_LEVEL)] = ()
 
 
 @record

@@ -22,13 +22,14 @@ from dfs.cli.parse import parse
 from dfs.cli.serve import install
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
+from dfs.disk.file_systems import risk_of
 from dfs.disk.keys import DiskKeys
 from dfs.erasing.rule import Verdict
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
-from dfs.serve import labels, record, set_aside
+from dfs.serve import labels, mounts, record, set_aside
 from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, look
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
@@ -70,6 +71,7 @@ class MachineTests(SynchronousTestCase):
         self.clock, self.hanging, self.told, self.machine = Clock(), set(), [], None
         self.runtime = evolve(fake_runtime(), reactor=self.clock, threads=Lanes(self.hanging))
         self.patch(os, "environ", {**os.environ, "XDG_CONFIG_HOME": self.folder})
+        self.patch(mounts, "risk_of", lambda mount: None)  # the checkout may lie on any file system
         self.addCleanup(self.stop)
 
     def wait(self, coroutine):
@@ -295,6 +297,18 @@ class MachineTests(SynchronousTestCase):
         machine = self.start(self.b, self.a)
         self.assertEqual((self.names(), "far-2" in machine.config.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in labels.report(machine).present}, {"nas"})
+
+    def test_file_systems(self):
+        """A doubtful one gets a warning.  On an unsafe one a disk is served and reported, and a new one is refused."""
+        self.patch(mounts, "risk_of", lambda mount: risk_of(mount._replace(kind="nfs4")))
+        self.assertEqual(labels.unsafe(self.start(self.a, any_folder=False)), ())
+        self.assertIn(f"{self.a} is on NFS", self.told[0])
+        self.stop()
+
+        self.patch(mounts, "risk_of", lambda mount: risk_of(mount._replace(kind="exfat")))
+        machine = self.start(self.a, any_folder=False, metadata=self.b)
+        self.assertEqual((list(self.names()), [each.path for each in labels.unsafe(machine)]), ([self.a], [self.a]))
+        self.assertIs(machine.trouble(machine.disks[1]).cause, Cause.UNSAFE)
 
     def test_disk_in_a_drive_of_minio(self):
         """It is served, and reported with the command that hides it."""

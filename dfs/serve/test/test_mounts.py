@@ -30,6 +30,18 @@ class DeviceTests(SynchronousTestCase):
         for path, (_, _, device) in mounts.items():
             self.assertEqual(find(lines, path, str(system)).device, device, path)
 
+    def test_volumes(self):
+        """An encrypted logical volume lies on the drives at the bottom of the stack."""
+        system = Path(self.mktemp()).resolve()
+        for folder in ("dev/block", "x/x1", "y", "dm-0/slaves", "dm-1/slaves"):
+            (system / folder).mkdir(parents=True)
+        (system / "x/x1/partition").touch()
+        links = {"dev/block/253:1": "dm-1", "dm-1/slaves/dm-0": "dm-0", "dm-0/slaves/x1": "x/x1", "dm-0/slaves/y": "y"}
+        for link, target in links.items():
+            (system / link).symlink_to(system / target)
+        found = find("30 1 253:1 / /a rw - ext4 /dev/mapper/a rw", "/a", str(system))
+        self.assertEqual(found.drives, {str(system / "x"), str(system / "y")})
+
 
 class HardwareTests(SynchronousTestCase):
     def test_sources(self):

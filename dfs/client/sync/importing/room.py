@@ -28,7 +28,14 @@ KEPT_PART = 50
 SLACK_PART = 16  # dfs and MinIO may differ by one part in so many about the space of one disk
 MOST_PARITY = 2
 TOO_FULL = "add a disk, and run this again; do not delete objects at the source to make room"
-RISKS = ProblemKind.EXPOSED_FOLDER, ProblemKind.FORKED, ProblemKind.READ_ONLY, ProblemKind.DISK, ProblemKind.MEMBER
+RISKS = (
+    ProblemKind.EXPOSED_FOLDER,
+    ProblemKind.UNSAFE_FOLDER,
+    ProblemKind.FORKED,
+    ProblemKind.READ_ONLY,
+    ProblemKind.DISK,
+    ProblemKind.MEMBER,
+)
 
 
 def obstacle(health: Health) -> Problem | None:

@@ -71,6 +71,12 @@ class GoldenTests(SynchronousTestCase):
             older = wire.encode(wire.request_for_level(request, 7))
             self.assertEqual(wire.encode(request).removeprefix(older).hex(), added)
 
+    def test_unsafe_folders_of_level_8(self) -> None:
+        """The disks on unsafe file systems follow the fields of level 7."""
+        report = messages.ReportDisks("h", (), (), (), unsafe=(messages.UnusedFolder("/a", "b"),))
+        older = wire.encode(wire.for_level(report, 7))
+        self.assertEqual(wire.encode(report).removeprefix(older).hex(), "000000000000000100022f610001620000")
+
     def test_lists_of_level_8(self) -> None:
         """The end of a list of replicas, and the count of those that remain, follow the fields of level 7."""
         for message, added in (
