@@ -102,7 +102,7 @@ def _flags(parser: Parser) -> None:
   export AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=...   the root keys of MinIO
   dfs import http://old-nas:9000 --dry-run                 show the plan
   dfs import http://old-nas:9000                           copy; typed again, it brings what changed
-  dfs import http://localhost:9000 --move --bucket photos  without room for a second copy
+  dfs import http://localhost:9000 --move --bucket photos  without space for a second copy
 
 The exit code is 0 only if the comparison at the end finds every version that the source lists."""
     parser.set_defaults(replication=None, endpoint_url=None)

@@ -377,7 +377,7 @@ def _run_flags(parser: Parser) -> None:
     add = parser.add_argument
     add("--limit", type=_rate, metavar="RATE", help="copy at most so much a second, such as 5MB or 40Mbit")
     add("--interval", type=flags.duration, default=INTERVAL, metavar="TIME", help="between rounds (default: 10s)")
-    add("--once", action="store_true", help="bring the target up to date, then end")
+    add("--once", action="store_true", help="bring the target up to date, then exit")
     add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")
 
 

@@ -12,7 +12,7 @@ from dfs.cli.flags import common, parser_of
 from dfs.cli.table import ENDINGS, EVERYDAY, GROUPS, OTHER_COMMANDS, ROWS, Row, load
 
 SUMMARY = "Storage for files that must not be lost. Begin with `dfs serve ./data`."
-EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off ends a setting.
+EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off removes a setting.
 
 exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable or disks full,
 6 corrupt, 7 permission denied, 130 interrupted"""

@@ -115,7 +115,7 @@ def _explain_flags(parser: Parser) -> None:
         "--index", type=flags.not_negative, metavar="N", help="explain only the file's chunk with this index"
     )
     parser.add_argument(
-        "--all-nodes", action="store_true", help="show a verdict on each node even if no copy is missing"
+        "--all-nodes", action="store_true", help="show a verdict on each disk even if no copy is missing"
     )
 
 

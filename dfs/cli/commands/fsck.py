@@ -175,12 +175,12 @@ def _fsck_flags(parser: Parser) -> None:
     parser.add_argument(
         "--prefix", default="", metavar="P", type=flags.prefix, help="check only files whose names begin with P"
     )
-    parser.add_argument("--deep", action="store_true", help="read and verify every replica")
+    parser.add_argument("--deep", action="store_true", help="read and verify every copy and shard")
     parser.add_argument(
-        "--repair", action="store_true", help="like --deep, and have bad replicas quarantined and replaced"
+        "--repair", action="store_true", help="like --deep, and have bad copies quarantined and replaced"
     )
     parser.add_argument(
-        "--parallel", type=flags.at_least_one, metavar="N", help="how many replicas to read at once (default 4)"
+        "--parallel", type=flags.at_least_one, metavar="N", help="how many copies to read at once (default 4)"
     )
 
 

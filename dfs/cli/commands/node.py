@@ -188,7 +188,7 @@ NODE = (
     Action("list", "List the chunk servers with their state, rack and space.", Command(node)),
     Action(
         "drain",
-        "Copy a server's chunks to other servers. It keeps its replicas until it is removed.",
+        "Copy a server's chunks to other servers. It keeps its own copies until it is removed.",
         Command(node, _drain_flags, _check_drain),
     ),
     Action("undrain", "Cancel a drain.", Command(node, _node_flags)),

@@ -57,7 +57,7 @@ def _group_flags(parser: Parser) -> None:
     parser.add_argument("group", nargs="?", help="the group's name; without it, all are listed")
     for flag, metavar, text in (
         ("--add", "USER", "make this user a member"),
-        ("--remove", "USER", "take this member out"),
+        ("--remove", "USER", "remove this user from the group"),
         ("--policy", "NAME", "attach a named policy"),
         ("--detach", "NAME", "take a named policy away"),
     ):

@@ -131,6 +131,6 @@ def _add_flags(parser: Parser) -> None:
 SSO = (
     Action("add", "Add or replace an OpenID Connect provider.", Command(add, _add_flags, before=_read_files)),
     Action("list", "Show the providers, their rules, and the addresses that gateways call.", Command(list_providers)),
-    Action("revoke", "End all sign-ins and temporary keys from a provider.", Command(end_keys, _name_flag)),
-    Action("remove", "Remove a provider, and end its sign-ins and temporary keys.", Command(end_keys, _name_flag)),
+    Action("revoke", "Revoke all sign-ins and temporary keys from a provider.", Command(end_keys, _name_flag)),
+    Action("remove", "Remove a provider, and revoke its sign-ins and keys.", Command(end_keys, _name_flag)),
 )

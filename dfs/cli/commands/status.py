@@ -32,7 +32,7 @@ from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
 
-OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
+OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` requires a login"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
 MAX_UNPROTECTED_NAMED = 5
 HOLDERS = ("files", "trash", "versions", "snapshots", "uploads", "other")

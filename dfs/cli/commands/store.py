@@ -106,5 +106,5 @@ def _replicas_flags(parser: Parser) -> None:
 
 STORE = (
     Action("convert", "Move a metadata server's tables to another storage engine.", Command(convert, _convert_flags)),
-    Action("replicas", "List the replicas in a chunk server's folder.", Command(replicas, _replicas_flags)),
+    Action("replicas", "List the chunks in a chunk server's folder.", Command(replicas, _replicas_flags)),
 )

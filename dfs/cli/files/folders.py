@@ -62,7 +62,7 @@ def _report(options: argparse.Namespace, sentence: str, **fields: object) -> Non
 
 
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
-    """`dfs du`.  The cluster keeps the sums of top folders; those of others come from a listing."""
+    """`dfs du`.  The cluster keeps the sums of buckets; those of others come from a listing."""
     folder = folder_named(options.folder)
     usages = await _kept_usage(client, folder) if not folder or options.summarize else None
     usages = await _listed_usage(client, folder) if usages is None else usages
@@ -79,7 +79,7 @@ async def disk_usage(client: Client, options: argparse.Namespace) -> int:
 
 
 async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
-    """None where the kept sums do not tell: below a top folder, or for a user who may list only a part of one."""
+    """None where the kept sums do not tell: below a bucket, or for a user who may list only a part of one."""
     if folder != top_folder(folder):
         return None
     prefixes = (await principal_of(client.users)).visible.shown if client.login else ("",)
@@ -154,7 +154,7 @@ async def quota(client: Client, options: argparse.Namespace) -> int:
         return 0
     folder, limit = folder_named(options.folder), getattr(options, "size", None)
     if folder != top_folder(folder):
-        raise UsageError("only top folders have a quota", f"use {top_folder(folder.lstrip('/'))!r}")
+        raise UsageError("only buckets have a quota", f"use {top_folder(folder.lstrip('/'))!r}")
     await client.folders.set_quota(folder, limit)
     said = "any amount" if limit is None else format_size(limit)
     _report(options, f"{printable(folder) or 'names without a folder'} may hold {said}", folder=folder, quota=limit)
@@ -243,7 +243,7 @@ def _tree_flags(parser: Parser) -> None:
 
 
 def _top_folder_flags(parser: Parser) -> None:
-    parser.add_argument("folder", type=flags.prefix, help="a top folder, or / for the files outside any folder")
+    parser.add_argument("folder", type=flags.prefix, help="a bucket, or / for the files outside buckets")
 
 
 def _set_quota_flags(parser: Parser) -> None:
@@ -281,6 +281,6 @@ DU = Command(disk_usage, _du_flags)
 EXPIRE = Command(expire, _expire_flags)
 QUOTA = (
     Action("list", "List the folders that have a quota, with their usage.", Command(quota)),
-    Action("set", "Set the quota of a top folder.", Command(quota, _set_quota_flags, _check_quota)),
-    Action("remove", "Remove the quota of a top folder.", Command(quota, _top_folder_flags)),
+    Action("set", "Set the quota of a bucket.", Command(quota, _set_quota_flags, _check_quota)),
+    Action("remove", "Remove the quota of a bucket.", Command(quota, _top_folder_flags)),
 )

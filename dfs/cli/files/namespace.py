@@ -453,7 +453,7 @@ def _list_flags(parser: Parser) -> None:
   dfs ls /               the files and folders of the top level
   dfs ls -l reports/     those of a folder, with sizes
   dfs ls 'reports/*.csv' what matches; quote the pattern
-  dfs ls --deleted /     the top folders in which deleted files are kept""",
+  dfs ls --deleted /     the buckets in which deleted files are kept""",
     )
     flags.read_from(parser)
     parser.add_argument(

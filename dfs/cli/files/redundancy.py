@@ -46,7 +46,7 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
         return await _use_fast_shards(client, options, threads)
     folder = None if options.folder is None else folder_named(options.folder)
     if folder is not None and folder != top_folder(folder):
-        raise UsageError("redundancy is set for top folders only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
+        raise UsageError("redundancy is set for buckets only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
     coding, layout = await client.folders.coding(), (await client.monitor.health(counts=False)).layout
     if folder is not None and options.scheme is not None:
         await _change(client, folder, coding.machines, layout, options, threads)
@@ -222,7 +222,7 @@ def _scheme_word(text: str) -> str:
 
 
 def _flags(parser: Parser) -> None:
-    parser.add_argument("folder", nargs="?", type=flags.prefix, help="a top folder, or / for the default of all")
+    parser.add_argument("folder", nargs="?", type=flags.prefix, help="a bucket, or / for the default of all")
     parser.add_argument(
         "scheme",
         nargs="?",

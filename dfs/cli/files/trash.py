@@ -65,7 +65,7 @@ async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -
     """`dfs trash empty`."""
     folder = under((options.folder or "").lstrip("/"))
     what = f"the deleted files of {printable(folder)}" if folder else "all deleted files"
-    await confirm(options, runtime, f"this ends for good {what}{' and the unfinished uploads' * options.uploads}")
+    await confirm(options, runtime, f"this erases for good {what}{' and the unfinished uploads' * options.uploads}")
     emptied = await client.history.empty_trash(folder, uploads=options.uploads)
     if options.json:
         print_json(asdict(emptied))
@@ -123,5 +123,5 @@ def _restore_flags(parser: Parser) -> None:
 TRASH = (
     Action("list", "List the files that can be restored, and for how long.", Command(trash)),
     Action("restore", "Restore a deleted or replaced file.", Command(trash, _restore_flags)),
-    Action("empty", "End deleted files now, to free their space.", Command(empty, _empty_flags, check=_check_empty)),
+    Action("empty", "Erase the files in the trash for good.", Command(empty, _empty_flags, check=_check_empty)),
 )

@@ -126,7 +126,7 @@ def _flags(parser: Parser) -> None:
     parser.epilog = """examples:
   dfs watch photos/                    print changes until Ctrl-C
   dfs watch photos/ --webhook http://app:8080/events --position-file photos.position"""
-    parser.add_argument("folder", type=flags.prefix, help="a folder whose top folder has a feed (see dfs history set)")
+    parser.add_argument("folder", type=flags.prefix, help="a folder whose bucket has a feed (see dfs history set)")
     parser.add_argument("--after", type=flags.not_negative, metavar="POSITION", help="begin after this position")
     parser.add_argument(
         "--position-file", type=flags.local_path, metavar="PATH", help="keep the position here, and continue from it"
@@ -137,7 +137,7 @@ def _flags(parser: Parser) -> None:
 
 def _check(options: argparse.Namespace) -> None:
     if not options.folder or options.folder.startswith("/"):
-        raise UsageError("name a folder, without a / in front", "each top folder has a feed of its own")
+        raise UsageError("name a folder, without a / in front", "each bucket has a feed of its own")
     if options.once and options.after is None and not options.position_file:
         raise UsageError("--once needs a place to begin", "add --after or --position-file")
 

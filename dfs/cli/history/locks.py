@@ -118,15 +118,15 @@ def _check_enable(options: argparse.Namespace) -> None:
 
 
 def _show_flags(parser: Parser) -> None:
-    parser.add_argument("name", type=flags.prefix, help="a file, or a top folder")
+    parser.add_argument("name", type=flags.prefix, help="a file, or a bucket")
     parser.add_argument("--version-id", type=shared.version_id, metavar="ID", help="this S3 version of the file")
 
 
 def _set_flags(parser: Parser) -> None:
     _show_flags(parser)
-    parser.add_argument("--snapshot", type=shared.label, metavar="LABEL", help="this snapshot of the top folder")
+    parser.add_argument("--snapshot", type=shared.label, metavar="LABEL", help="this snapshot of the bucket")
     shared.retention_flags(parser)
-    parser.add_argument("--remove", action="store_true", help="end the retention; before its date that needs --bypass")
+    parser.add_argument("--remove", action="store_true", help="remove the retention; before its date, add --bypass")
     parser.add_argument("--hold", action=argparse.BooleanOptionalAction, help="set or lift a legal hold")
     parser.add_argument("--off", action="store_true", help="the same as --remove; with --hold, lift the hold instead")
     shared.bypass_flag(parser)
@@ -153,8 +153,8 @@ def _check_set(options: argparse.Namespace) -> None:
 
 LOCK = (
     Action(
-        "enable", "Allow locks in a top folder, and set its default.", Command(enable, _enable_flags, _check_enable)
+        "enable", "Allow locks in a bucket, and set its default.", Command(enable, _enable_flags, _check_enable)
     ),
     Action("set", "Lock a file's version or a snapshot, or change its lock.", Command(change, _set_flags, _check_set)),
-    Action("show", "Show the lock of a file, or the default of a top folder.", Command(show, _show_flags)),
+    Action("show", "Show the lock of a file, or the default of a bucket.", Command(show, _show_flags)),
 )

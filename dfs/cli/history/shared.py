@@ -1,4 +1,4 @@
-"""What the commands on the past have in common: top folders, and locks as text and as flags."""
+"""What the commands on the past have in common: buckets, and locks as text and as flags."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ MODES = ("governance", "compliance")
 
 
 def top(text: str) -> str:
-    """A top folder, for argparse."""
+    """A bucket, for argparse."""
     folder = under(flags.prefix(text))
     if not folder.strip("/") or folder != top_folder(folder):
         example = top_folder(folder.lstrip("/")) or "photos/"
-        raise argparse.ArgumentTypeError(f"{text!r} is not a top folder; name one, such as {example}")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a bucket; name one, such as {example}")
     return folder
 
 
@@ -42,7 +42,7 @@ def label(text: str) -> str:
 
 
 def folder_flag(parser: Parser) -> None:
-    parser.add_argument("folder", type=top, help="a top folder")
+    parser.add_argument("folder", type=top, help="a bucket")
 
 
 def bypass_flag(parser: Parser) -> None:
@@ -76,7 +76,7 @@ def retention_flags(parser: Parser) -> None:
     parser.add_argument("--mode", choices=MODES, help="lock it; only a lock in governance mode can be bypassed")
     end = parser.add_mutually_exclusive_group()
     end.add_argument("--for", dest="length", type=flags.age, metavar="AGE", help="how long it is locked, such as 30d")
-    end.add_argument("--until", metavar="DATE", help="when the lock ends, such as 2030-01-01")
+    end.add_argument("--until", metavar="DATE", help="when the lock expires, such as 2030-01-01")
 
 
 async def retention_of(options: argparse.Namespace, runtime: Runtime) -> Retention | None:

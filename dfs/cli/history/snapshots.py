@@ -88,7 +88,7 @@ async def schedule(client: Client, options: argparse.Namespace) -> int:
     if options.count:
         schedules.append(Schedule(every_ms, options.count, options.after_rounds))
     if len(schedules) > MAX_SCHEDULES:
-        raise UsageError(f"a folder has at most {MAX_SCHEDULES} schedules", "end one with --every PERIOD --off")
+        raise UsageError(f"a folder has at most {MAX_SCHEDULES} schedules", "remove one with --every PERIOD --off")
     await client.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
     sentence = f"snapshots of {printable(folder)}: {schedules_text(schedules)}"
     return report(options, sentence, folder=folder, schedules=schedules_document(schedules))
@@ -119,7 +119,7 @@ def _schedule_flags(parser: Parser) -> None:
     parser.add_argument("--every", type=flags.age, metavar="PERIOD", help="such as 15min, 1h or 1d")
     change = parser.add_mutually_exclusive_group(required=True)
     change.add_argument("--count", type=_count, metavar="N", help="keep the newest N of these snapshots")
-    change.add_argument("--off", action="store_true", help="end all schedules, or that of --every; snapshots stay")
+    change.add_argument("--off", action="store_true", help="remove all schedules, or that of --every; snapshots stay")
     parser.add_argument(
         "--after-rounds", action="store_true", help="in a mirror's copy: take each when a round has been finished"
     )
@@ -131,8 +131,8 @@ def _check_schedule(options: argparse.Namespace) -> None:
 
 
 SNAPSHOT = (
-    Action("create", "Keep a top folder as it is now. Nothing is copied.", Command(create, _create_flags)),
-    Action("list", "List the snapshots and schedules of a top folder.", Command(show, shared.folder_flag)),
+    Action("create", "Keep a bucket as it is now. Nothing is copied.", Command(create, _create_flags)),
+    Action("list", "List the snapshots and schedules of a bucket.", Command(show, shared.folder_flag)),
     Action("delete", "Delete a snapshot, and the files that only it holds.", Command(delete, _delete_flags)),
     Action("schedule", "Take snapshots regularly.", Command(schedule, _schedule_flags, _check_schedule)),
 )

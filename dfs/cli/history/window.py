@@ -1,4 +1,4 @@
-"""`dfs history`: what a top folder keeps of its past, and for how long."""
+"""`dfs history`: what history a bucket keeps, and for how long."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def show(client: Client, options: argparse.Namespace) -> int:
     rows: list[tuple[str, ...]] = [
         ("folder", printable(folder)),
         ("undo", f"to any time from {show_time(since_ms)} on"),
-        ("window", format_duration(window) if window else "none; set one with `dfs history set --keep`"),
+        ("retention", format_duration(window) if window else "none; set one with `dfs history set --keep`"),
         ("snapshots", f"{len(snapshots)}; {schedules_text(settings.history.schedules)}"),
         ("versioning", STATES[settings.versioning]),
         ("locks", locking_text(settings.locking)),
@@ -43,7 +43,7 @@ async def show(client: Client, options: argparse.Namespace) -> int:
     ]
     held: list[tuple[str, ...]] = [
         ("trash", f"{count(past.trashed, 'file')} (with former names of files), {format_size(past.trashed_bytes)}"),
-        ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the window and the snapshots"),
+        ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the retention and the snapshots"),
         ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_bytes)}"),
     ]
     sees_all = (await principal_of(client.users)).may(Right.LIST, folder)
@@ -67,7 +67,7 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
     """`dfs history set`."""
     window = (await known_folder(client, options.folder)).settings.history.window_ms / 1000
     if options.keep is not None and options.keep < window:
-        await confirm(options, runtime, f"the window is {format_duration(window)} now; a shorter one ends older files")
+        await confirm(options, runtime, f"history is kept for {format_duration(window)}; less erases older files")
     await client.history.configure(options.folder, keep=options.keep, feed=options.feed)
     return await show(client, options)
 
@@ -80,7 +80,7 @@ async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) ->
     before, is_now = show_time(moment.wall_ms), options.before == "now"
     older = [each for each in await client.history.snapshots(folder) if is_now or each.stamp < moment.stamp]
     lost = f"what was deleted or replaced in {name} before {before}, and {count(len(older), 'snapshot')}"
-    await confirm(options, runtime, f"this ends for good {lost}{', and the older S3 versions' * options.versions}")
+    await confirm(options, runtime, f"this erases for good {lost}{', and the older S3 versions' * options.versions}")
     locked = await client.history.drop(folder, "now" if is_now else moment, versions=options.versions)
     lines = [f"dropped the history of {name} before {before}"]
     for each in locked:
@@ -101,7 +101,7 @@ def _set_flags(parser: Parser) -> None:
     shared.folder_flag(parser)
     window = parser.add_mutually_exclusive_group()
     window.add_argument("--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d")
-    window.add_argument("--off", action="store_true", help="end the window; with --feed, end the feed instead")
+    window.add_argument("--off", action="store_true", help="keep no history; with --feed, turn the feed off instead")
     parser.add_argument("--feed", action=argparse.BooleanOptionalAction, help="record the changes, for watchers")
     yes_flag(parser)
 
@@ -124,8 +124,10 @@ def _drop_flags(parser: Parser) -> None:
 
 HISTORY = (
     Action(
-        "show", "Show how far back a top folder reaches, and what its past holds.", Command(show, shared.folder_flag)
+        "show",
+        "Show how far back a bucket can be restored, and the space that this takes.",
+        Command(show, shared.folder_flag),
     ),
-    Action("set", "Set how long a top folder keeps every change.", Command(change, _set_flags, check=_check_set)),
-    Action("drop", "Give up the older past of a top folder, to get its space back.", Command(drop, _drop_flags)),
+    Action("set", "Set how long a bucket keeps every change.", Command(change, _set_flags, check=_check_set)),
+    Action("drop", "Erase the older history of a bucket, to free its space.", Command(drop, _drop_flags)),
 )

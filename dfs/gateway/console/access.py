@@ -93,7 +93,7 @@ async def add_key(call: Call) -> Document:
     label, seconds = argument(given, "label", str), argument(given, "seconds", int)
     allow = _allow(argument(given, "text", str))
     if not 0 <= seconds < 1 << 40 or len(label.encode()) > 64:
-        raise HttpError(400, "A key's name may have 64 bytes, and its end must lie in the future.")
+        raise HttpError(400, "A key's name may have 64 bytes, and its expiry must lie in the future.")
     settings = KeySettings(KeyTerms(label=label), 0, parse_policy("", allow) if allow else None)
     return _secrets(await call.fs.users.new_key(name, seconds or None, None, settings))
 

@@ -18,6 +18,7 @@ from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
 from dfs.gateway.console import past
+from dfs.gateway.console.access import MAX_BUCKETS
 from dfs.gateway.console.call import Call, Document, argument, endpoint, versions_in
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request, Response
@@ -45,12 +46,27 @@ def _entry(info: FileInfo) -> Document:
     return {"name": info.name, "version": str(info.file_id), "size": info.size, "at": info.created_ms}
 
 
+async def _bucket_sizes(fs: Client) -> dict[str, int]:
+    """The bytes in each of the first MAX_BUCKETS buckets that this user may list as a whole."""
+    sizes: dict[str, int] = {}
+    with suppress(PermissionDenied):  # the names are listed all the same
+        async for usage in fs.folders.usage():
+            sizes[usage.folder] = usage.bytes
+            if len(sizes) > MAX_BUCKETS:
+                break
+    return sizes
+
+
 async def list_folder(call: Call) -> Document:
     """List a page of a folder.  With ``deep`` it has all names below the folder, including markers."""
     folder, is_deep = call.text("folder"), bool(call.text("deep"))
     fs = past.reader(call, folder)
     page = await fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
-    entries = [*({"name": name} for name in page.folders), *map(_entry, page.files)]
+    entries: list[Document] = [{"name": name} for name in page.folders]
+    if entries and not folder and not call.request.query.get("moment"):
+        sizes = await _bucket_sizes(call.fs)
+        entries = [each | {"size": sizes[each["name"]]} if each["name"] in sizes else each for each in entries]
+    entries += map(_entry, page.files)
     after = max((each["name"] for each in entries), default="") if page.token else ""
     return {"entries": [each for each in entries if is_deep or each["name"] != folder], "after": after}
 

@@ -13,6 +13,7 @@ from urllib.parse import urlencode
 
 from attrs import evolve
 
+from dfs import __version__
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
@@ -237,8 +238,13 @@ class Console:
             raise
 
     def _describe(self, request: Request, session: Token, signer: Signer) -> Document:
-        user, address = signer.user, endpoint(self._services, request)
-        return {"name": user.name, "admin": user.admin, "token": header_token(session), "endpoint": address}
+        return {
+            "name": signer.user.name,
+            "admin": signer.user.admin,
+            "token": header_token(session),
+            "endpoint": endpoint(self._services, request),
+            "version": __version__,
+        }
 
     async def _metrics(self, request: Request) -> Response:
         scheme, _, line = request.headers.get("authorization", "").partition(" ")

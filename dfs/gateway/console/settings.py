@@ -189,7 +189,7 @@ async def set_window(call: Call) -> Document | None:
     folder, keep = _bucket(call), _age(call, "keep")
     window = (await call.fs.folders.info(folder)).settings.history.window_ms / 1000
     if keep < window and not _is_confirmed(call):
-        return {"ask": f"The window is {format_duration(window)} now. A shorter one ends older files for good."}
+        return {"ask": f"History is kept for {format_duration(window)} now. Less erases older files for good."}
     await call.fs.history.configure(folder, keep=keep)
     return None
 
@@ -204,7 +204,7 @@ async def create_snapshot(call: Call) -> None:
 async def delete_snapshot(call: Call) -> Document | None:
     folder, label = _bucket(call), call.text("label")
     if not _is_confirmed(call):
-        return {"ask": "The files that only this snapshot holds end for good."}
+        return {"ask": "The files that only this snapshot holds are erased for good."}
     await call.fs.history.delete_snapshot(folder, label)
     return None
 
@@ -218,7 +218,7 @@ async def set_schedule(call: Call) -> None:
     added = Schedule(every_ms, count, any(each.after_rounds for each in former))  # so it is in a mirror's copy
     schedules = [each for each in former if each.every_ms != every_ms] + [added] * (count > 0)
     if len(schedules) > MAX_SCHEDULES:
-        raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. End one first.")
+        raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. Remove one first.")
     await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
 
 

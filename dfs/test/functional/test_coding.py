@@ -77,7 +77,7 @@ class ConversionTests(RealClusterCase):
         self.upload(path, "media/big", "--chunk-size", "1MiB")
         self.assertIn("these fit: 4+2, 5+1", self.dfs("redundancy", "media", "6+2", code=1))
         self.assertIn("add --yes", self.dfs("redundancy", "media", "5+1", code=2))
-        self.assertIn("top folders only", self.dfs("redundancy", "media/deep", "4+2", code=2))
+        self.assertIn("buckets only", self.dfs("redundancy", "media/deep", "4+2", code=2))
         self.assertIn("stored as 4+2: each byte takes 1.50", self.dfs("redundancy", "media", "auto"))
         self.until(lambda: self.stored() > 3.05 * os.path.getsize(path) or "4+2" in self.schemes("media/big"), "shards")
         self.kill(*self.pids())

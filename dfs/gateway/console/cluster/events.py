@@ -21,7 +21,7 @@ EVENTS = {
     EventKind.MAINTENANCE_ENDED: "{disks} ended maintenance",
     EventKind.REMOVED: "{disks} left the cluster",
     EventKind.COPIED: "Copied {size}",
-    EventKind.SET_ASIDE: "Repair of {size} postponed: {reason}",
+    EventKind.SET_ASIDE: "Repair of {size} postponed ({reason})",
     EventKind.REPLICA_LOST: "{disks} lost a copy",
 }
 

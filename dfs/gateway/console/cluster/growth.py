@@ -29,11 +29,13 @@ def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | N
     :param samples: oldest first; the last one is of now.
     """
     if room is None or room.written.parity < room.scheme.parity:
-        return "The room is not known while servers are missing.", "The Safety page says what to do."
-    rate, seconds, left = room.growth, room.full_in, f"There is room for about {format_size(room.fits)} of files."
+        return "The free space is not known while servers are missing.", "The Safety page says what to do."
+    rate = room.growth
+    seconds = room.full_in
+    left = f"There is free space for about {format_size(room.fits)} of files."
     if not room.fits and can_upload is not False:
         detail = f"{'Uploads work, but new' if can_upload else 'New'} files may get fewer copies than they should."
-        return "Too few disks have room for full redundancy.", f"{detail} {MAKE_ROOM}"
+        return "Too few disks have free space for full redundancy.", f"{detail} {MAKE_ROOM}"
     if not room.fits:
         return "The disks are full.", MAKE_ROOM
     if rate is None:

@@ -15,7 +15,8 @@ from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
 from dfs.client.concurrency import locked, pause
-from dfs.client.health import Advice, Health
+from dfs.client.health import Advice, Health, Tone, Verdict
+from dfs.client.health.advice import needs_owner
 from dfs.client.health.judge import unreachable
 from dfs.client.health.survival import metadata_fate, metadata_sentence
 from dfs.client.health.words import count, joined, scheme_name
@@ -55,6 +56,7 @@ def verdict_document(health: Health, is_admin: bool) -> Document:
     todo = todo or [Advice("See the problems above." if others else "Nothing.")]
     return {
         "tone": verdict.tone.value,
+        "sign": _sign(verdict),
         "headline": verdict.headline,
         "detail": joined(verdict.detail, _space(health)),
         "problems": problems,
@@ -65,13 +67,20 @@ def verdict_document(health: Health, is_admin: bool) -> Document:
     }
 
 
+def _sign(verdict: Verdict) -> str:
+    """Which sign and colour the headline gets.  It gets none without trouble, as even then a file may be unsafe."""
+    if verdict.tone is Tone.MISSING or (verdict.problem is not None and needs_owner(verdict.problem)):
+        return "problem"
+    return "warning" if verdict.tone is Tone.DOUBT else ""
+
+
 def _space(health: Health) -> str:
     room = health.room
     if room is None or not room.fits or room.is_nearly_full:  # then a problem tells of it
         return ""
     if not health.bytes:
-        return f"They get {scheme_name(room.written)}, and there is room for about {format_size(room.fits)}."
-    return f"{format_size(health.bytes)} are stored, and there is room for about {format_size(room.fits)} more."
+        return f"They get {scheme_name(room.written)}, and there is free space for about {format_size(room.fits)}."
+    return f"{format_size(health.bytes)} are stored, and there is free space for about {format_size(room.fits)} more."
 
 
 class SafetyPage:

@@ -106,7 +106,7 @@ def estimated_bands(debt: Redundancy, layout: Layout, chunks: int, usual: Scheme
     bands = [
         Band(rest - in_doubt, _lines(wanted, wanted, wanted), "with nothing missing"),
         Band(in_doubt, _lines(max(0, wanted - len(silent)), wanted, wanted), "at most are in doubt"),
-        Band(debt.chunks - lost - single, _lines(2, 2, max(3, wanted)), "at most lack a piece"),
+        Band(debt.chunks - lost - single, _lines(2, 2, max(3, wanted)), "at most lack a copy or shard"),
         Band(single, _lines(1, 1, max(2, wanted)), "at most have none to spare"),
         Band(lost, _lines(0, 0, wanted), "at most are unreadable"),
     ]

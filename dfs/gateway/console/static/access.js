@@ -23,18 +23,21 @@ async function load() {
   const { users, groups, policies, buckets, more } = await get("access");
   const focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
-  const open = (name) => {
+  const open = async (name) => {
     current = name;
-    load();
+    await load();
+    root.querySelector(".chosen-user h2")?.scrollIntoView({ block: "nearest" });  // on a phone it lies below the list
   };
   fill(root, h("h1.unseen", {}, "Access"), h("div.access", {},
     h("div.stack", {},
-      h("div.row", {}, h("h2", {}, "Who has a key"), button("New key", newUser, "primary")),
+      h("div.row", {}, h("h2", {}, "Users"), button("New user", newUser, "primary")),
       table(["Name", "May use"], users.map((each) => h(each === user ? "tr.chosen" : "tr", {}, cells(
         [button(each.name, () => open(each.name), "bare"), each.disabled && tag("disabled")],
         role(each) || [each.rules.map((rule) => h("div", {}, place(rule))),
           each.policies.map((policy) => h("div", {}, `policy ${policy}`)),
-          each.groups.map((group) => h("div", {}, `group ${group}`))])))),
+          each.groups.map((group) => h("div", {}, `group ${group}`))]))))),
+    user && userDetails(user, policies),
+    h("div.stack", {},
       h("div.row", {}, h("h2", {}, "Groups"), button("New group", newGroup)),
       groups.length ? table(["Name", "Members", "Policies"], groups.map((each) => groupRow(each, users, policies)))
         : h("p.soft", {}, "There are none yet."),
@@ -42,11 +45,10 @@ async function load() {
       buckets.length ? table(["Name", "Stored", "Quota"], buckets.map((each) => bucketRow(each, rules)))
         : h("p.soft", {}, "There are none yet."),
       more && h("p.soft", {}, "There are more: dfs du shows all."),
-      h("div.row", {}, h("h2", {}, "Without a key"), button("Make public", () => makePublic("", load))),
+      h("div.row", {}, h("h2", {}, "Public access"), button("Make public", () => makePublic("", load))),
       exposed.length ? exposed : h("p.soft", {}, "Nothing is public."),
       h("div.row", {}, h("h2", {}, "Policies"), button("New policy", () => editPolicy())),
-      table(["Name", "Allows"], policies.map(policyRow))),
-    user && userDetails(user, policies)),
+      table(["Name", "Allows"], policies.map(policyRow)))),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
   if (focused) root.querySelector(`[aria-label="${CSS.escape(focused)}"]`)?.focus();
 }
@@ -79,7 +81,8 @@ function policyRow(policy) {
   const remove = () => dialog(`Delete the policy ${name}?`, h("p", {}, "That works only while nobody has it."),
     "Delete", () => change("remove-policy", { name }));
   return h("tr", {}, cells(
-    built_in ? name : [button(name, () => editPolicy(policy), "bare"), button("Delete", remove, "bare")],
+    built_in ? name
+      : h("div.row.apart", {}, button(name, () => editPolicy(policy), "bare"), button("Delete", remove, "bare")),
     rights.length ? rights.map((line) => h("div", {}, line.replaceAll(",", ", "))) : "no files"));
 }
 
@@ -94,7 +97,7 @@ function groupRow({ name, members, policies: own, disabled }, users, policies) {
     const others = all.filter((each) => !present.includes(each)).map((each) => [each, each]);
     const choose = () => dialog(`Add a ${kind} to ${name}`,
       choice(`Which ${kind}`, "word", [["", "choose one"], ...others]), "Add", ({ word }) => word && step(add, word));
-    return [present.map((word) => h("div", {}, word, " ", button("Take out", () => step(drop, word), "bare"))),
+    return [present.map((word) => h("div", {}, word, " ", button("Remove", () => step(drop, word), "bare"))),
       button(`Add a ${kind}`, choose, "bare")];
   };
   return h("tr", {}, cells(
@@ -143,7 +146,7 @@ function userDetails(user, policies) {
     h("p", {}, "Programs and links that use it stop working within seconds. Files stay."),
     "Remove", () => change("remove-user", { name }));
   const toggle = () => change("enable", { name, key: "", on: user.disabled });
-  return h("section.stack", {},
+  return h("section.stack.chosen-user", {},
     h("div.row.selection", {}, h("h2", {}, name),
       name !== "admin" && button(user.disabled ? "Enable" : "Disable", toggle, "bare"),
       name !== "admin" && button("Remove", remove, "bare")),
@@ -164,7 +167,7 @@ function userDetails(user, policies) {
 
 function newUser() {
   const who = field("For whom or what", { name: "name", required: true, placeholder: "anna, nightly-backup" });
-  dialog("New key", [who, ruleFields()], "Make key", async (values) => {
+  dialog("New user", [who, ruleFields()], "Create", async (values) => {
     const name = values.name.trim(), made = await post("user", { name, ...ruleOf(values) });
     current = name;
     showKey(name, made);

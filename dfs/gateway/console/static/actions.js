@@ -69,7 +69,7 @@ export async function remove(folder, chosen) {
   }
   const { keep_ms: kept, room, warning } = await get("retention");
   const doubt = warning || (room !== null && files.length > room &&
-    `The trash has room for ${count(room, "more file")}. Beyond that it erases the oldest after ten minutes.`);
+    `The trash can take ${count(room, "more file")}. Beyond that it erases the oldest after ten minutes.`);
   const what = () =>
     (chosen.length > 1 ? count(chosen.length, "entry", "entries") : named(chosen[0].name.slice(folder.length)));
   const buckets = chosen.map(({ name }) => name).filter((name) => name === bucketOf(name));
@@ -90,7 +90,7 @@ export async function remove(folder, chosen) {
       kept ? doubt || `You can restore them under Deleted for ${duration(kept)}.`
         : "The trash is off, so it will not keep them."),
     buckets.length > 0 &&
-      h("p.soft", {}, "A bucket's settings end with it. Restoring the bucket brings them back, except public access."),
+      h("p.soft", {}, "A bucket's settings are deleted with it. Restoring the bucket brings them back, except public access."),
   ], "Delete", run);
 }
 
@@ -100,14 +100,14 @@ export const onlyHere = (address) => /^(127\.|localhost$|\[::1)/.test(new URL(ad
     "Others need the machine's name or network address in it, and a gateway that listens there.");
 
 export function share(name, title) {
-  const spans = choice("The link ends after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);
+  const spans = choice("The link expires after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);
   dialog(["Share ", named(title)], spans, "Make link", async ({ seconds }) => {
     const { link: address, until } = await post("share", { name, seconds: Number(seconds) });
     const link = new URL(address, location.href).href; // only a path, if the gateway does not know its own URL
     dialog(["Link to ", named(title)], [
       copyable(link),
       h("p", {}, `Whoever has it can download this file until ${date(until)}.`),
-      h("p.soft", {}, "It ends sooner if the file is deleted or replaced, or your key is revoked."),
+      h("p.soft", {}, "It stops working sooner if the file is deleted or replaced, or your key is revoked."),
       onlyHere(link),
     ]);
   });

@@ -46,7 +46,7 @@ function basics(file, { type, modified, link, metadata, tags, lock, storage, sam
 }
 
 export function lockText({ mode, until, hold }) {
-  const retention = mode && `${mode} ${until > Date.now() ? "until" : "ended"} ${date(until)}`;
+  const retention = mode && `${mode} ${until > Date.now() ? "until" : "expired"} ${date(until)}`;
   return [retention, hold && "legal hold"].filter(Boolean).join(", ");
 }
 

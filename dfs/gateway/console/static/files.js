@@ -31,7 +31,7 @@ class Folder {
     kind: "folder",
     columns: [
       { title: "Name", key: "name", cell: (entry) => h("div.entry", {}, this.opener(entry), this.mark(entry)) },
-      { title: "Size", key: "size", cell: (entry) => !isFolder(entry) && size(entry.size) },
+      { title: "Size", key: "size", cell: (entry) => entry.size !== undefined && size(entry.size) },
       { title: "Stored", key: "at", cell: (entry) => entry.at && h("span.soft", {}, date(entry.at)) },
     ],
     order: { key: "name", sign: 1 },

@@ -28,7 +28,7 @@ export function keyDialog(title, note, { key, secret, login, token = "" }) {
 
 const keyNotes = ({ label, policy, disabled, at, until }) => [
   label, disabled && "disabled", policy && `within ${policy.includes(" ") ? "its own policy" : policy}`,
-  until ? `ends ${date(until)}` : `made ${date(at)}`,
+  until ? `expires ${date(until)}` : `made ${date(at)}`,
 ].filter(Boolean).join(", ");
 
 export function keyRows({ name, keys }, reload) {
@@ -38,15 +38,16 @@ export function keyRows({ name, keys }, reload) {
     "Revoke", () => change("revoke", { key }));
   return keys.map(({ key, chosen, ...terms }) => h("div.row", {}, h("code", {}, chosen || key),
     h("small.grow", {}, keyNotes(terms)),
-    button(terms.disabled ? "Enable" : "Disable", () => change("enable", { key, on: terms.disabled }), "bare"),
-    button("Revoke", () => revoke(key, chosen || key), "bare")));
+    h("div.row", {},
+      button(terms.disabled ? "Enable" : "Disable", () => change("enable", { key, on: terms.disabled }), "bare"),
+      button("Revoke", () => revoke(key, chosen || key), "bare"))));
 }
 
 export function newKey(name, reload) {
   const days = [[0, "never"], [1, "after a day"], [30, "after 30 days"], [90, "after 90 days"], [365, "after a year"]];
   dialog(`New key for ${name}`, [
     field("For what", { name: "label", placeholder: "laptop" }),
-    choice("It ends", "days", days),
+    choice("It expires", "days", days),
     h("label", {}, "Limit it by one rule on each line, or by an IAM document; empty for all rights of the user",
       h("textarea", { name: "text", rows: 4, placeholder: "reports/:read,list" })),
   ], "Make key", async ({ label, days, text }) => {
@@ -69,8 +70,8 @@ export async function keysPage(root) {
 function temporaryKeys() {
   dialog("Temporary keys", [
     h("p", {}, "They let a program use your files. They cannot manage anything."),
-    choice("They end after", "seconds", [[3600, "1 hour"], [43200, "12 hours"], [604800, "7 days"]]),
-    h("p.soft", {}, "They end sooner if your own key, or your sign-in with a provider, expires."),
+    choice("They expire after", "seconds", [[3600, "1 hour"], [43200, "12 hours"], [604800, "7 days"]]),
+    h("p.soft", {}, "They expire sooner if your own key, or your sign-in with a provider, expires."),
   ], "Make keys", async ({ seconds }) => {
     const made = await post("temporary-key", { seconds: Number(seconds) });
     keyDialog("Your temporary keys", `They work until ${date(made.until)}.`, made);

@@ -6,12 +6,14 @@ import { deletedPage } from "./deleted.js";
 import { filesPage } from "./files.js";
 import { growthPage } from "./growth.js";
 import { watchHealth } from "./health.js";
+import { helpPage } from "./help.js";
 import { keysPage } from "./keys.js";
 import { notificationsPage } from "./notifications.js";
 import { safetyPage } from "./safety.js";
 import { settingsPage } from "./settings.js";
+import { logo } from "./signs.js";
 import { providerAnswer, providerButtons } from "./sso.js";
-import { $, blank, button, copyable, field, fill, form, glyph, h, prose, toast } from "./ui.js";
+import { $, blank, button, copyable, field, fill, form, h, prose, toast } from "./ui.js";
 
 const PAGES = new Map([
   ["", ["Safety", safetyPage]],
@@ -21,6 +23,7 @@ const PAGES = new Map([
   ["growth", ["Growth", growthPage]],
   ["access", ["Access", accessPage]],
   ["keys", ["Keys", keysPage, "keys"]],  // its link stands beside the user's name
+  ["help", ["Help", helpPage, "help"]],  // its link is in the footer
   ["notifications", ["Notifications", notificationsPage]],
 ]);
 const FOR_ADMINS = ["access", "notifications"];
@@ -53,12 +56,13 @@ function enter(answer) {
   session.endpoint ||= location.origin; // behind a proxy the gateway may not know it
   fill($("user"), session.name, " · ", button("Keys", () => location.assign("#/keys"), "bare"), " · ",
     button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
+  fill($("footer"), `dfs ${session.version} · `, h("a", { href: "#/help" }, "Help"));
   watchHealth();
   route();
 }
 
 function signInPage(problem) {
-  fill($("mark"), glyph(3), "dfs");
+  fill($("mark"), logo(), "dfs");
   fill($("main"), h("div.stack.narrow", {},
     h("h1", {}, "Sign in"),
     h("p.error", {}, problem && prose(problem)),

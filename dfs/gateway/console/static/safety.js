@@ -5,6 +5,7 @@ import { drawArcs, machines } from "./disks.js";
 import { followHealth, health } from "./health.js";
 import { lines } from "./lines.js";
 import { settingsLink } from "./links.js";
+import { sign } from "./signs.js";
 import { copyable, count, date, facts, h, named, prose, size, update } from "./ui.js";
 import { WhatIf } from "./whatif.js";
 
@@ -26,8 +27,8 @@ export function safetyPage(root, signal) {
 
 function page({ verdict, picture, mirrors, no_backup, events = [], stale }, whatIf) {
   return h(stale ? "div.safety.stale" : "div.safety", {},
-    h("div.verdict", {},
-      h("h1", {}, verdict.headline),
+    h(`div.verdict.${verdict.sign}`, {},
+      h("h1", {}, sign(verdict.sign), h("span", {}, verdict.headline)),
       h("p", {}, prose(verdict.detail)),
       h("span.unseen", { role: "status" }, withoutFigures(verdict.headline)),
       h("ul.alarms", { "aria-label": "Problems", hidden: !verdict.problems.length }, verdict.problems.map(problem))),
@@ -88,7 +89,7 @@ function mirror({ name, folder, target, state, lag, problem, refused, held_delet
     h("p", {}, h("b", {}, named(name)), " ", h(state === "behind" ? "span.error" : "span", {}, `is ${progress}`)),
     h("p.soft", {}, folder === "*" ? "Everything" : named(folder),
       target ? [" to ", named(target)] : " has not been copied yet"),
-    keeps_past === false && h("p.soft", {}, "The target keeps no past."),
+    keeps_past === false && h("p.soft", {}, "The target keeps no history."),
     trouble.filter(Boolean).map((sentence) => h("p.error", {}, sentence)));
 }
 

@@ -150,7 +150,7 @@ function snapshots(bucket) {
   const schedules = bucket.schedules.map(({ every_ms, count: kept, after_rounds }) => h("p.row", {},
     `One every ${duration(every_ms).replace(/^1 /, "")}; the last ${number(kept)} are kept.`,
     after_rounds && " Each waits for the mirror to finish a round.",
-    bucket.may.admin && button("End", () => end(every_ms), "bare")));
+    bucket.may.admin && button("Remove", () => end(every_ms), "bare")));
   return {
     title: "Snapshots", right: "admin",
     content: [
@@ -223,8 +223,8 @@ function chooseLock(bucket) {
     option({ type: "radio", name: "mode", value: word, checked: word === mode }, ...text);
   dialog("Lock new versions", [
     h("fieldset", {}, h("legend.unseen", {}, "Mode"),
-      radio("governance", "Governance", "Whoever has the right manage can end a lock early."),
-      radio("compliance", "Compliance", "Nobody can end a lock early, not even an admin."),
+      radio("governance", "Governance", "Whoever has the right manage can remove a lock early."),
+      radio("compliance", "Compliance", "Nobody can remove a lock early, not even an admin."),
       radio("none", "Only on request", "Programs can lock the versions that they write.")),
     ageField("Lock each for", "length", default_ms || 30 * 86400000),
   ], "Save", (values) =>
@@ -353,7 +353,7 @@ function mirrorLines(bucket, mirror) {
     !target && copyable(`dfs mirror run ${name} s3://BUCKET/PREFIX`),
     problem && h("p.error", {}, "Its last round failed: ", named(problem)),
     mirror.keeps_past === false &&
-      note("The target keeps no past, so a file that is overwritten here is lost there too."),
+      note("The target keeps no history, so a file that is overwritten here is lost there too."),
     refused > 0 && h("p.error", {}, `The target refuses ${count(refused, "name")}.`),
     held_deletes > 0 && h("p.row", {},
       h("span.error", {}, `Most of the bucket is gone, so it holds back ${count(held_deletes, "delete")}.`),

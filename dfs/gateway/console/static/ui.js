@@ -107,9 +107,6 @@ export const blank = (title, ...more) => h("div.stack.narrow", {}, h("h2", {}, t
 /** A sentence in which commands stand between backticks. */
 export const prose = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
 
-/** Three short lines, of which `whole` are there. */
-export const glyph = (whole, gap) => h("span.glyph", {}, [0, 1, 2].map((row) => h(row < whole ? "i" : `i.${gap}`)));
-
 export function copyable(text) {
   const code = h("code", {}, text);
   const copy = button("Copy", () => {

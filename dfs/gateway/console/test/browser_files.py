@@ -160,9 +160,9 @@ class FilesTests(BrowserCase):
 
     def make_key(self):
         self.press("Access", "link")
-        self.press("New key")
+        self.press("New user")
         self.page.get_by_label("Bucket or folder").fill("family")
-        self.answer("For whom", "anna", "Make key")
+        self.answer("For whom", "anna", "Create")
         self.sees("dialog", "The key of anna")
         keys = re.findall(r"KEY(?:_ID)?=(\w+)", self.page.inner_text("dialog code"))
         self.look("key")

@@ -152,7 +152,7 @@ class GrowthTests(BrowserCase):
         self.sees("section[aria-label=Events]", "No webhook is told of changes.")
 
         self.press("Access", "link")
-        self.sees("main", "Who has a key")
+        self.sees("main", "New user")
         self.look("access-admin")
         self.press("Notifications", "link")
         self.sign_in_as("anna", "films/:all")

@@ -198,7 +198,7 @@ class BucketTests(FamilyCase):
         self.visit("files/")
         self.press("Choose family/", "checkbox")
         self.press("Delete")
-        self.sees("dialog", "settings end with it")
+        self.sees("dialog", "settings are deleted with it")
         self.press("Delete")
         self.sees("#toast", "deleted")
         self.assertIn("no file of family/ expires", self.dfs("expire", "family"))

@@ -58,6 +58,21 @@ class ConsoleCase(GatewayCase):
         return self.console(self.user(f"user{rights}", Rule(prefix, rights)))
 
 
+class ListTests(ConsoleCase):
+    def root(self, **arguments):
+        return self.call("GET files", **{"folder": "", "deep": "", "after": "", "moment": ""} | arguments)["entries"]
+
+    def test_sizes_of_buckets(self):
+        """A bucket has its size, but only now, and only for those who may list all of it."""
+        self.store("box/a", "box/deep/b", "other/c", content=b"123")
+        box = {"name": "box/", "size": 6}
+        self.assertEqual(self.root(), [box, {"name": "other/", "size": 3}])
+        self.assertEqual(self.root(by=self.user_with(Right.LIST)), [box])
+        partial = self.user_with(Right.LIST | Right.READ, "box/deep/")
+        self.assertEqual(self.root(by=partial), [{"name": "box/"}])
+        self.assertNotIn("size", self.root(moment=self.moment())[0])
+
+
 class PastTests(ConsoleCase):
     def test_restore(self):
         """A restore changes only what its preview showed, needs the right to write, and can be taken back."""

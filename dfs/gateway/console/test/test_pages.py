@@ -25,6 +25,17 @@ class VerdictTests(SynchronousTestCase):
         self.assertEqual(([each["command"] for each in shown["advice"]], len(shown["problems"])), ([""], 1))
         self.assertNotIn("secret", repr(shown))
 
+    def test_sign(self):
+        """What is missing or needs the owner is a problem, what is in doubt a warning, and health has no sign."""
+        fork = (Alarm("forked", "", "the cluster's history has forked"),)
+        for given, sign in (
+            (served(), ""),
+            (served("suspect"), "warning"),
+            (served("dead"), "problem"),
+            (served(alarms=fork), "problem"),
+        ):
+            self.assertEqual(verdict_document(judge(given), is_admin=True)["sign"], sign)
+
 
 class PictureTests(SynchronousTestCase):
     def drawn(self, bands):
@@ -89,7 +100,7 @@ class GrowthTests(SynchronousTestCase):
 
     def test_one_full_disk(self):
         """The disks are called full only when uploads are refused."""
-        for full, words in ((1, "^Too few disks have room.* Uploads work"), (2, "^The disks are full")):
+        for full, words in ((1, "^Too few disks have free space.* Uploads work"), (2, "^The disks are full")):
             health = judge(served(*["full"] * full, hosts="aaa"))
             self.assertRegex(" ".join(forecast([], health.room, health.can_upload)), words)
 
