@@ -61,7 +61,7 @@ class FullDiskTests(full_disks.FullDisksCase):
         (disk.path / "metadata/ballast").unlink()  # as after the first start that failed
         with self.runaway([disk]):
             served = self.start(["--address", self.address(1), str(disk.path)])
-            self.until(lambda: "nothing is served" in served.errors, "a complaint", 60)
+            self.until(lambda: "cannot write its metadata" in served.errors, "a complaint", 60)
         self.assertIn("Remove what other programs have stored there", served.errors)
         self.assertNotIn("--recover", served.errors)
         (disk.path / "runaway").unlink()

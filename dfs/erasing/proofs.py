@@ -106,6 +106,22 @@ class MemberFolder:
 
 
 @frozen
+class DiscardedFolder:
+    """The owner has told a machine to delete the folder of a former member, which is set aside.
+
+    :ivar acknowledged: its lineage as far as a client may have been told of it.  None if that cannot be read.
+    :ivar served: the lineage of the leader.
+    :ivar is_forked: that leader has an open fork.
+    :ivar is_given_up: the owner has ended a fork, and chosen against a branch that has all these changes.
+    """
+
+    acknowledged: Lineage | None
+    served: Lineage
+    is_forked: bool
+    is_given_up: bool
+
+
+@frozen
 class DiskKey:
     """A machine is about to delete the cluster's key from a disk, which shuts that disk out for good.
 
@@ -120,4 +136,13 @@ class DiskKey:
     served: Lineage
 
 
-Proof = OrderedPiece | DuplicatePiece | EmptySegment | RemovedRecords | LeaderStep | MemberFolder | DiskKey
+Proof = (
+    OrderedPiece
+    | DuplicatePiece
+    | EmptySegment
+    | RemovedRecords
+    | LeaderStep
+    | MemberFolder
+    | DiscardedFolder
+    | DiskKey
+)

@@ -10,6 +10,7 @@ import enum
 
 from dfs.erasing.proofs import (
     Cause,
+    DiscardedFolder,
     DiskKey,
     DuplicatePiece,
     EmptySegment,
@@ -35,6 +36,7 @@ class Verdict(enum.Enum):
     STEP_WITHOUT_FORK = "no fork is open"
     MEMBER_REMOVED = "the member has applied its own removal"
     MEMBER_UNUSED = "the member has never received an entry"
+    DISCARD_BY_OWNER = "the owner has asked for it, and no choice between two states depends on it"
     KEY_OF_REMOVED_DISK = "the disk was removed, and holds nothing that the cluster lacks"
 
     PIECE_KEPT_IN_FORK = "the leader has an open fork"
@@ -49,6 +51,8 @@ class Verdict(enum.Enum):
     MEMBER_KEPT_UNREADABLE = "the member's log is damaged or cannot be read"
     MEMBER_KEPT_WITH_CHANGES = "the member has changes that the served state lacks"
     MEMBER_KEPT_NOT_REMOVED = "the member has not applied its own removal"
+    DISCARD_HELD_IN_FORK = "the cluster has two states, and you have not chosen one yet"
+    DISCARD_HELD_WITH_CHANGES = "it has changes that the cluster lacks, and you have not chosen against them"
     KEY_KEPT_NOT_REMOVED = "the cluster has not refused the disk as removed"
     KEY_KEPT_UNREADABLE = "a member's folder on the disk cannot be read"
     KEY_KEPT_WITH_CHANGES = "a member's folder on the disk has changes that the served state lacks"
@@ -73,6 +77,7 @@ _ALLOWED = (
     Verdict.STEP_WITHOUT_FORK,
     Verdict.MEMBER_REMOVED,
     Verdict.MEMBER_UNUSED,
+    Verdict.DISCARD_BY_OWNER,
     Verdict.KEY_OF_REMOVED_DISK,
 )
 
@@ -92,6 +97,8 @@ def decide(proof: Proof) -> Verdict:
             return Verdict.STEP_HELD_IN_FORK if proof.is_forked else Verdict.STEP_WITHOUT_FORK
         case MemberFolder():
             return _decide_member_folder(proof)
+        case DiscardedFolder():
+            return _decide_discarded_folder(proof)
         case DiskKey():
             return _decide_disk_key(proof)
 
@@ -138,6 +145,16 @@ def _decide_member_folder(proof: MemberFolder) -> Verdict:
     if not proof.has_applied_removal:
         return Verdict.MEMBER_KEPT_NOT_REMOVED
     return Verdict.MEMBER_REMOVED
+
+
+def _decide_discarded_folder(proof: DiscardedFolder) -> Verdict:
+    """Only the owner can give up a folder that cannot be read, or whose log ends in changes that nobody was told of."""
+    if proof.is_forked:
+        return Verdict.DISCARD_HELD_IN_FORK
+    has_own_changes = proof.acknowledged is not None and _lacks(proof.served, proof.acknowledged)
+    if has_own_changes and not proof.is_given_up:
+        return Verdict.DISCARD_HELD_WITH_CHANGES
+    return Verdict.DISCARD_BY_OWNER
 
 
 def _decide_disk_key(proof: DiskKey) -> Verdict:

@@ -14,7 +14,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.small_files import erasing
 from dfs.erasing import rule
 from dfs.erasing.gate import ErasurePermit
-from dfs.erasing.proofs import DiskKey, MemberFolder
+from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
 from dfs.erasing.rule import Verdict
 from dfs.runtime.local_cluster import METADATA
 
@@ -38,7 +38,7 @@ def erase_range(file: IDiskFile, offset: int, length: int, permit: ErasurePermit
     return file.punch_hole(length, offset)
 
 
-def erase_member_folder(disk: IDisk, path: str, proof: MemberFolder) -> Verdict:
+def erase_member_folder(disk: IDisk, path: str, proof: MemberFolder | DiscardedFolder) -> Verdict:
     """Delete a member's folder if the proof allows it.  The caller holds the disk's lock, and has read the proof's
     facts from this very folder since it took that lock."""
     verdict = rule.decide(proof)

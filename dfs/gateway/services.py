@@ -7,8 +7,10 @@ from collections.abc import Callable
 from attrs import evolve, frozen
 from twisted.logger import Logger
 
+from dfs.client import outage_file
 from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.client.health import Health
+from dfs.client.health.judge import unreachable
 from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
@@ -103,6 +105,11 @@ class Services:
     async def health(self, counts: bool = True) -> Health:
         """The cluster's health, for the replication that this gateway uses.  Raises DFSError."""
         return await (await self.client()).monitor.health(counts, self.config.replication)
+
+    async def health_without_members(self, last: Health | None, why: str) -> Health:
+        """See :func:`dfs.client.health.judge.unreachable`.  A gateway of `dfs serve` always has a key file."""
+        outage = await self.runtime.threads.run(outage_file.read, self.login.cluster) if self.config.key_file else None
+        return unreachable(last, why, outage)
 
     async def client(self) -> Client:
         """The gateway's own client.  It connects at its first use, so the gateway starts while the cluster is away."""

@@ -7,7 +7,8 @@ frozen values; the other modules observe those values, and act on the result.
 
     service           the loops of the running process
     idle              what they check instead while nothing changes
-    outage            what it logs while there is no leader
+    outage            why there is no leader
+    outage_report     tells that to the log, the members and this machine
 
     The disks
     record            what is kept on each disk
@@ -53,7 +54,7 @@ frozen values; the other modules observe those values, and act on the result.
     bases             which member or backup is the base (pure)
     new_member        runs a restore on this machine's disks
     restore           makes the only member from another one, or from a backup
-    recover_request   how `--recover` reaches a `dfs serve` that runs
+    requests          how `--recover` and `dfs meta discard` reach a `dfs serve` that runs
     survivors         the stopped members; one of a pair goes on by itself (failover)
     lost_tables       when no member has tables, has them made anew if that loses nothing
     read_only         serves a copy of a member and the chunks, and changes nothing

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+from collections.abc import Mapping
+
+from attrs import field, frozen
 
 from dfs.client.admin.status import Look, best_view
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import ChunkServerInfo, MetaMember, ProblemKind, Status
+from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MetaMember, ProblemKind, Status
 from dfs.raft.survivor import EPOCH, epoch_of
 
 
@@ -30,6 +32,7 @@ class ClusterStatus:
     """The leader's view where there is one, else that of the highest term.
 
     :ivar gateways: their names, which are their addresses.
+    :ivar labels: by the name of the disk.
     """
 
     leader: str | None
@@ -38,6 +41,7 @@ class ClusterStatus:
     chunk_servers: tuple[ChunkServerInfo, ...] = ()
     gateways: frozenset[str] = frozenset()
     files: int = 0
+    labels: Mapping[str, DiskLabel] = field(factory=dict)
 
     @classmethod
     def of_nobody(cls, epoch: int) -> ClusterStatus:
@@ -83,6 +87,7 @@ def status_of(look: Look) -> ClusterStatus:
         chunk_servers=best.chunk_servers,
         gateways=frozenset(gateway.name for gateway in best.gateways),
         files=best.files,
+        labels={label.name: label for label in best.labels},
     )
 
 

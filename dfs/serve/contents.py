@@ -34,6 +34,7 @@ from dfs.serve.system import MINIO_FOLDER, Folder, ISystem
 T = TypeVar("T")
 
 RECOVER_FILE = "recover.requested"
+DISCARD_FILE = "discard.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 
 LOOKED_AT = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
@@ -50,6 +51,7 @@ class FolderContents:
     :ivar has_metadata: the folder of a member is there.
     :ivar has_damaged_tables: that member has found damage, and has no proven tables since.
     :ivar set_aside: the names of folders with metadata that the cluster went on without.
+    :ivar requests: the names of the files that commands have left; see :mod:`dfs.serve.requests`.
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar is_plain: its chunk server's folder was formatted without encryption.
     :ivar is_unwritable: it has nothing in it, and this user may not write it.
@@ -65,7 +67,7 @@ class FolderContents:
     has_metadata: bool = False
     has_damaged_tables: bool = False
     set_aside: tuple[str, ...] = ()
-    wants_recovery: bool = False
+    requests: tuple[str, ...] = ()
     is_sealed: bool = False
     is_plain: bool = False
     is_unwritable: bool = False
@@ -124,7 +126,8 @@ def _look_at_disk(
     if not found:
         raise errors[0]
     record = next(iter(found.values()))
-    seen = FolderContents(folder.path, folder, record, wants_recovery=RECOVER_FILE in names)
+    requests = tuple(name for name in (RECOVER_FILE, DISCARD_FILE) if name in names)
+    seen = FolderContents(folder.path, folder, record, requests=requests)
     if record.is_retired:
         return seen
     sound, errors = _read_copies(KEY_FILES, names, lambda name: _read_key(folder, name, record.cluster, keys))

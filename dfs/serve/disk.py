@@ -18,7 +18,8 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import DiskKeys
 from dfs.disk.overlay import OverlayDisk
-from dfs.erasing.proofs import DiskKey, MemberFolder
+from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
+from dfs.erasing.rule import Verdict
 from dfs.erasing.unlink import erase_disk_key, erase_member_folder, finish_erasing
 from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
@@ -142,6 +143,21 @@ class Disk:
     def discard(self, name: str, proof: MemberFolder) -> None:
         """Delete a folder that is set aside, if the proof allows that."""
         self._unwanted[name] = proof
+
+    async def erase(self, name: str, prove: Callable[[MemberLineage | None], DiscardedFolder]) -> Verdict:
+        """Delete a folder that is set aside, if the proof allows that.  Raises DiskError.
+
+        :param prove: gets the folder's lineage, which is read anew, in the disk's thread.
+        """
+        verdict: Verdict = await self.lane.run(self._erase, name, prove)
+        self._next_look = 0.0
+        return verdict
+
+    def _erase(self, name: str, prove: Callable[[MemberLineage | None], DiscardedFolder]) -> Verdict:
+        folder = self._folder
+        if folder is None or not folder.files.exists(path := f"{folder.root}/{name}"):
+            raise DiskError(f"{self.path}/{name}", "it has gone just now", errno.ENOENT)
+        return erase_member_folder(folder.files, path, prove(lineage_file.read_member(folder.files, path)))
 
     def retire(self, proof: DiskKey) -> None:
         """Mark the disk as removed, and erase its secrets if the proof allows that."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from dfs.disk.file_systems import is_within
 from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.messages.outages import MAX_PLACES, OutageCause, ServeLine, ServeOutage
 from dfs.protocol.messages.safety import (
     MAX_LABEL,
     MAX_LABELS,
@@ -19,6 +20,7 @@ from dfs.protocol.messages.safety import (
     UnusedFolder,
     nothing_mounted,
 )
+from dfs.runtime.container import platform
 from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve import unsafe_folders
 from dfs.serve.contents import FolderContents
@@ -27,7 +29,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.set_aside import KeptFolder, Standing
 from dfs.serve.volumes import goes_with_container
 
-KEPT = "holds metadata that the cluster went on without, so it may have changes that the cluster lacks"
+KEPT = "holds old metadata that dfs has set aside. It may have changes that the cluster lacks"
 KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
 
 
@@ -45,7 +47,7 @@ def report(
     found = {record.name: disk.contents for disk, record in machine.in_use() if disk.contents and disk.is_present}
     drives = unsafe_folders.drive_names({name: seen.file_system for name, seen in found.items()})
     present = [_label(name, seen, drives[name], machine.name) for name, seen in found.items()]
-    absent = [DiskLabel(name, _text(known.path), machine=machine.name) for name, known in machine.absent().items()]
+    absent = [DiskLabel(name, text(known.path), machine=machine.name) for name, known in machine.absent().items()]
 
     doubtful = (folder for folder in kept if folder.standing is Standing.DOUBTFUL)
     unused = [
@@ -67,7 +69,33 @@ def report(
 def superseded(machine: Machine, kept: Collection[KeptFolder]) -> tuple[SupersededFolder, ...]:
     """The folders of former members that nothing needs, and that only the owner may delete."""
     folders = [folder for folder in kept if folder.standing is Standing.SUPERSEDED][:MAX_SUPERSEDED]
-    return tuple(SupersededFolder(machine.shown_host, _text(each.path), each.length) for each in folders)
+    return tuple(SupersededFolder(machine.shown_host, text(each.path), each.length) for each in folders)
+
+
+def outage(machine: Machine, cause: OutageCause, places: Iterable[str] = (), notes: Iterable[str] = ()) -> ServeOutage:
+    """An outage with how this machine runs, and with a note for each folder that is not used."""
+    options = machine.options
+    line = ServeLine(
+        machine=machine.name,
+        disks=tuple(map(text, options.paths[:MAX_LABELS])),
+        metadata=text(options.metadata),
+        disk_key_file=text(options.disk_keys.path) if options.disk_keys else "",
+        platform=platform(),
+        spare_port=machine.spare_port,
+    )
+    looked_at = (disk for disk in machine.disks if (disk.contents or disk.problem) and not machine.is_unplugged(disk))
+    troubles = [_why_unused(disk.path, trouble, False) for disk in looked_at if (trouble := machine.trouble(disk))]
+    return ServeOutage(cause.value, machine.shown_host, line, texts(places), notes=sentences([*troubles, *notes]))
+
+
+def texts(places: Iterable[str]) -> tuple[str, ...]:
+    """Each once, and cut to fit a ServeOutage."""
+    return tuple(dict.fromkeys(map(text, places)))[:MAX_PLACES]
+
+
+def sentences(notes: Iterable[str]) -> tuple[str, ...]:
+    """Cut to fit a ServeOutage."""
+    return tuple(text(note, MAX_SENTENCE) for note in notes)[:MAX_PLACES]
 
 
 def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
@@ -81,7 +109,7 @@ def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
 
 
 def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: bool = False) -> UnusedFolder:
-    return UnusedFolder(_text(path), _text(message, MAX_SENTENCE), is_set_aside, is_exposed)
+    return UnusedFolder(text(path), text(message, MAX_SENTENCE), is_set_aside, is_exposed)
 
 
 def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[UnusedFolder]:
@@ -139,10 +167,10 @@ def _exposed(path: str, drive: str) -> str:
 
 def _label(name: str, seen: FolderContents, drive: str, machine: str) -> DiskLabel:
     model, serial, is_rotational = seen.hardware
-    path = _text(seen.path)
-    return DiskLabel(name, path, _text(drive), _text(model), _text(serial), _text(machine), is_rotational)
+    path = text(seen.path)
+    return DiskLabel(name, path, text(drive), text(model), text(serial), text(machine), is_rotational)
 
 
-def _text(text: str, limit: int = MAX_LABEL) -> str:
+def text(words: str, limit: int = MAX_LABEL) -> str:
     """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
-    return text.encode(errors="backslashreplace")[:limit].decode(errors="ignore")
+    return words.encode(errors="backslashreplace")[:limit].decode(errors="ignore")

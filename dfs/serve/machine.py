@@ -7,7 +7,7 @@ import re
 import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import cycle
 from typing import Any
 
@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
+from dfs.client.outage_file import NO_CLUSTER
 from dfs.disk.keys import WARNING, DiskKeys
 from dfs.erasing import rule
 from dfs.erasing.proofs import DiskKey
@@ -23,6 +24,7 @@ from dfs.erasing.rule import Verdict
 from dfs.kv.engines import AUTO
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import Lineage
+from dfs.protocol.messages import SPARE_PORT, ServeOutage
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -89,11 +91,6 @@ class ServeOptions:
     def folders(self) -> tuple[str, ...]:
         return (*self.paths, self.metadata) if self.metadata else self.paths
 
-    @property
-    def words(self) -> list[str]:
-        """What names the folders on a command line."""
-        return [*self.paths, *(["--metadata", self.metadata] if self.metadata else [])]
-
 
 def host_name() -> str:
     """This machine's name, as far as it suits a disk's name.  It keeps a number at its end, by which pods differ."""
@@ -159,6 +156,7 @@ class Machine:
         self._logged: dict[str, Trouble | None] = {}  # by path
         self._damaged: dict[str, tuple[str, ...]] = {}  # what was logged of each path
         self._retired: set[str] = set()  # the paths whose latest disk was retired
+        self._published: ServeOutage | None = None
         self._mount_points = self._system.mount_points()
         self._roots = self._system.mount_roots()
         self.volumes = self._system.volumes()
@@ -280,13 +278,6 @@ class Machine:
             if len(self.config.members) > 2:
                 self._log(f"--metadata {path} is left out, so the metadata moves to the other disks")
         return True
-
-    async def wait_for_disks(self) -> None:
-        """Until one of the folders holds a disk that can be used. Raises CommandFailed."""
-        self._log(f"waiting for a disk of the cluster at {', '.join(self.options.paths)}")
-        while not await self.find_disks():
-            self.log_troubles()
-            await self.poll_once()
 
     def _check_disk_key(self, found: list[FolderContents]) -> None:
         """Raises CommandFailed if disks are sealed and the disk key opens none of them."""
@@ -460,6 +451,20 @@ class Machine:
         """So that a start does not serve an older state from these disks."""
         paths = [disk.contents.path for disk, _ in self.in_use() if disk.contents]
         await self.last_served.remember(self.cluster, epoch, lineage, paths)
+
+    async def publish(self, outage: ServeOutage | None) -> None:
+        """Let this machine's commands and gateway know why nothing is served, or that this has ended."""
+        if outage != self._published:
+            self._published = outage
+            cluster = bytes.fromhex(self.cluster) if self.key else NO_CLUSTER
+            await self._runtime.threads.run(self._system.publish, cluster, outage)
+
+    @cached_property
+    def spare_port(self) -> int:
+        """One at which a second gateway could listen on the loopback address."""
+        ports = range(SPARE_PORT, SPARE_PORT + 100)
+        free = (port for port in ports if not self._system.why_not_free(Address(network.LOOPBACK, port)))
+        return next(free, SPARE_PORT)
 
     def retire(self, disk: Disk, proof: DiskKey) -> Verdict:
         """Give up a disk that the cluster has removed, and have its key erased, if the proof allows that."""

@@ -329,6 +329,17 @@ class Reconciler:
         self.branches.note_leader()
         return status
 
+    async def served_now(self) -> LineageReport:
+        """Ask the leader of the latest round what it serves.  Raises DFSError."""
+        known = self.branches.served
+        if self.view is None or known is None:
+            raise Unavailable("the cluster does not answer")
+        client = await self._connect()
+        served = await client.monitor.lineage()
+        if served.term != known.term:  # a round has yet to check that it is of our branch
+            raise Unavailable("the cluster has just changed its leader")
+        return served
+
     async def health(self, replication: int | None) -> Health:
         """Raises DFSError."""
         client = await self._connect()

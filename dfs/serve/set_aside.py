@@ -1,23 +1,32 @@
 """What becomes of the folder of a member that no longer runs.
 
 Such a folder is renamed, and so *set aside*.  dfs.erasing lets it be deleted only if the member has applied its own
-removal.  Every other one stays until the owner deletes it, and status lists it.
+removal.  Every other one stays until the owner types `dfs meta discard`, which status prints.
 """
 
 from __future__ import annotations
 
 import enum
+import os
+from functools import partial
 
 from attrs import frozen
+from twisted.internet.defer import Deferred
 
+from dfs.disk.errors import DiskError
 from dfs.erasing.gate import try_permit
-from dfs.erasing.proofs import DiskKey, MemberFolder
+from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, LineageReport
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
+
+DISCARD_TIMEOUT = 60.0  # seconds; the reconciler waits meanwhile
 
 
 class Standing(enum.Enum):
@@ -92,6 +101,33 @@ def folder_proof(member: MemberLineage | None, served: LineageReport) -> MemberF
         served=served.lineage,
         is_forked=bool(served.open_forks),
     )
+
+
+async def discard(machine: Machine, path: str, served: LineageReport, runtime: Runtime) -> str:
+    """Erase the folder at this real path for the owner.  Returns what to tell the owner.  Raises CommandFailed."""
+    root, name = os.path.split(path)
+    disk = next((disk for disk, _ in machine.in_use() if disk.contents and disk.contents.path == root), None)
+    if disk is None or disk.contents is None or name not in disk.contents.set_aside:
+        raise CommandFailed(f"{path} is no metadata that dfs has set aside", "name a folder that `dfs status` shows", 3)
+
+    erasing = Deferred.fromCoroutine(disk.erase(name, partial(discard_proof, served=served)))
+    try:
+        verdict = await deadline(erasing, DISCARD_TIMEOUT, runtime.reactor)
+    except DiskError as error:
+        raise CommandFailed(f"cannot erase {path}: {error.reason}", "check the disk") from error
+    except DeadlineExceeded:
+        raise CommandFailed(f"{root} is slow, and {path} may not be erased yet", "see `dfs status` later", 5) from None
+    if not verdict.is_allowed:
+        raise CommandFailed(f"{path} is kept, because {verdict.value}", "`dfs status` shows how to choose")
+    return f"the old metadata in {path} is erased"
+
+
+def discard_proof(member: MemberLineage | None, served: LineageReport) -> DiscardedFolder:
+    """Pure."""
+    acknowledged = None if member is None else member.acknowledged(served.lineage).tail()
+    evidence = None if acknowledged is None else Fork(acknowledged, "", has_member=True)
+    is_given_up = evidence is not None and any(fork.settles(evidence) for fork in served.forks)
+    return DiscardedFolder(acknowledged, served.lineage, bool(served.open_forks), is_given_up)
 
 
 def key_proof(disk: Disk, served: LineageReport) -> DiskKey | None:

@@ -12,9 +12,11 @@ from typing import Protocol
 
 from attrs import frozen
 
+from dfs.client.outage_file import OutageFile
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk, translated
+from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
 from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve import mounts, network, volumes
@@ -84,6 +86,9 @@ class ISystem(Protocol):
 
     def remember(self, cluster: str, text: str) -> None: ...
 
+    def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
+        """See :mod:`dfs.client.outage_file`."""
+
     def own_address(self, peers: Iterable[str]) -> str:
         """The address from which this machine reaches these members."""
 
@@ -93,6 +98,9 @@ class ISystem(Protocol):
 
 class RealSystem:
     """See :class:`ISystem`."""
+
+    def __init__(self) -> None:
+        self._outage_file = OutageFile()
 
     def find(self, path: str) -> Folder:
         with translated(path):
@@ -160,6 +168,9 @@ class RealSystem:
 
     def remember(self, cluster: str, text: str) -> None:
         mounts.remember({cluster: text}, SERVED)
+
+    def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
+        self._outage_file.publish(cluster, outage)
 
     def own_address(self, peers: Iterable[str]) -> str:
         return network.own_address(peers)

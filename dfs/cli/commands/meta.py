@@ -8,11 +8,12 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.output import print_json, table
+from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.members import Membership
 from dfs.client.api import Client
 from dfs.protocol.messages import Backups, MemberInfo, Members
 from dfs.runtime.address import parse_address
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
 Tell = Callable[[str], None]
@@ -144,6 +145,17 @@ async def backup(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
+async def discard(runtime: Runtime, options: argparse.Namespace) -> int:
+    from dfs.serve.requests import send_discard  # here, because it would delay every status
+
+    outcome = await send_discard(options.folder, runtime)
+    if options.json:
+        print_json({"erased": options.folder})
+    else:
+        print(printable(outcome))
+    return 0
+
+
 def backup_document(backups: Backups) -> dict[str, Any]:
     """For scripts.  ``age`` is in seconds, and null without a backup."""
     age = None if backups.age_ms is None else backups.age_ms / 1000
@@ -166,6 +178,10 @@ def _transfer_leader_flags(parser: Parser) -> None:
     parser.add_argument("--to", metavar="NAME", help="the new leader (default: the server that is most up to date)")
 
 
+def _discard_flags(parser: Parser) -> None:
+    parser.add_argument("folder", help="a folder that `dfs status` names, on this machine")
+
+
 META = (
     Action("list", "List the metadata servers and how far each has caught up.", Command(meta)),
     Action(
@@ -181,4 +197,5 @@ META = (
         Command(meta, _transfer_leader_flags),
     ),
     Action("backup", "Back the metadata up onto the chunk servers now. `dfs serve` does it hourly.", Command(backup)),
+    Action("discard", "Erase old metadata that `dfs serve` has set aside.", Command(discard, _discard_flags)),
 )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,20 +13,19 @@ from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
-from dfs.client import logins
+from dfs.client import logins, outage_file
 from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem, Tone
-from dfs.client.health.advice import DAMAGED_TABLES, START_SERVE, is_mended_with, needs_owner
-from dfs.client.health.judge import judge
+from dfs.client.health.advice import START_SERVE, is_mended_with, needs_owner
+from dfs.client.health.judge import judge, unreachable
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle
+from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -360,10 +358,10 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
     return [word for flag, value in given.items() if value for word in (flag, value)]
 
 
-def _why_silent(disk: str) -> str:
-    from dfs.metaserver.damaged_tables import DAMAGED  # here, because it would delay every status
-
-    return DAMAGED_TABLES if os.path.exists(os.path.join(disk, METADATA, "tables", DAMAGED)) else START_SERVE
+def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOutage | None:
+    """Why `dfs serve` on this machine runs no member.  Blocks."""
+    login = login or logins.saved_for(addresses)
+    return (outage_file.read(login.cluster) if login else None) or outage_file.read(outage_file.NO_CLUSTER)
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:
@@ -371,8 +369,14 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
     try:
         seen = await look(runtime, addresses, login)
     except Unavailable as error:
+        if outage := await runtime.threads.run(_local_outage, login, addresses):
+            health = unreachable(None, error.message, outage)
+            if options.json:
+                raise Unavailable(error.message, health.problems[0].message) from error
+            print("\n".join(summary_lines(health, cluster)), flush=True)
+            raise Unavailable("no metadata server answers", "") from error
         if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
-            raise Unavailable(error.message, _why_silent(options.dir)) from error
+            raise Unavailable(error.message, START_SERVE) from error
         raise
     if seen.leader:
         await runtime.threads.run(logins.follow, best_view(seen.views))

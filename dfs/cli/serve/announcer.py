@@ -23,9 +23,9 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import labels, mounts
 from dfs.serve.machine import Machine
+from dfs.serve.outage_report import STUCK_AFTER
 from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GATEWAY, Servers
-from dfs.serve.service import STUCK_AFTER
 
 COUNT_TIMEOUT = 4.0
 """Seconds after which a start is announced although the leader has not counted the chunks yet."""

@@ -52,9 +52,10 @@ from dfs.runtime.options import (
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
-from dfs.serve import labels, network, recover_request
+from dfs.serve import labels, network, requests
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
+from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.peers import MIN_SECRET, Peers
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
@@ -414,13 +415,13 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         check_ports = partial(doors_of, options, machine.interface, lambda _: None)  # the service warns itself
         return await install.install(options, machine, is_there, given_settings(settings), runtime, check_ports)
     if options.existing and not is_there and not options.join:
-        await machine.wait_for_disks()
+        await wait_for_disks(machine, tell)
         is_there = True
     for disk, _ in machine.in_use():
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
     if is_there:
         await runtime.threads.run(_check_other_machines, machine, options.recover)
-    if options.recover and (answer := await recover_request.send(machine, runtime)):
+    if options.recover and (answer := await requests.send_recover(machine, runtime)):
         tell(answer)
         return 0
     for note in machine.encryption_notes():

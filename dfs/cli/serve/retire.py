@@ -181,7 +181,7 @@ def _advice_for_kept_keys(paths: Sequence[str]) -> str:
         return OUT_OF_REACH
     return (
         f"do not erase it yet: {' or '.join(folders)} may have changes that the cluster lacks. "
-        "`dfs status` says what to do, and the key goes once you have deleted that folder"
+        "If you miss no file, erase that metadata with `dfs meta discard FOLDER`; the key then goes too"
     )
 
 

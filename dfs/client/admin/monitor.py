@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from attrs import Factory, define
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.status import TIMEOUT, Look, Via, alarms_of, ask, best_view, look
+from dfs.client.admin.status import TIMEOUT, Look, Via, alarms_of, ask, best_view, look, outages_of
 from dfs.client.concurrency import cancellable, gather
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
@@ -120,6 +120,7 @@ async def gather_facts(
         files=best.files,
         bytes=best.bytes,
         alarms=alarms_of(look.views),
+        outages=outages_of(look.views),
         healing=look.redundancy,
         coding=look.coding,
         safety=safety,

@@ -20,6 +20,7 @@ from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.client.health.advice import START_SERVE
+from dfs.client.health.layout import host_of
 from dfs.client.health.words import in_order
 from dfs.client.results import MirrorStatus
 from dfs.protocol.connecting.dial import connect
@@ -41,6 +42,7 @@ from dfs.protocol.messages import (
     MirrorList,
     ProblemKind,
     Redundancy,
+    ServeOutage,
     Status,
 )
 from dfs.protocol.redundancy import safe_scheme
@@ -263,6 +265,16 @@ def alarms_of(views: Sequence[Status]) -> tuple[Alarm, ...]:
     best = best_view(views)
     own = (alarm for view in views if view is not best for alarm in view.typed_alarms if alarm.subject == view.node)
     return (*best.typed_alarms, *own)
+
+
+def outages_of(views: Sequence[Status]) -> tuple[ServeOutage, ...]:
+    """What the machines have reported.  That with the newest metadata is first: a recovery must run there."""
+    applied: dict[str, int] = {}
+    for view in views:
+        for host in (host_of(member.address) for member in view.members if member.name == view.node):
+            applied[host] = max(view.applied, applied.get(host, 0))
+    reported = dict.fromkeys(outage for view in views for outage in view.outages)
+    return tuple(sorted(reported, key=lambda outage: (-applied.get(outage.host, -1), outage.host)))
 
 
 def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, Any]:

@@ -12,6 +12,8 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     room       how much more fits, whether uploads work, and when the disks will be full
     problems   what is wrong: one problem for one event
     advice     what to do: the one source of it
+    commands   completes the `dfs serve` commands of advice for a machine
+    outages    the problem of a `dfs serve` that serves nothing, for each cause
     verdict    the headline and its detail
     words      numbers and lists in sentences
 """

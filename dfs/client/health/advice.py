@@ -16,6 +16,7 @@ from posixpath import dirname
 
 from attrs import evolve
 
+from dfs.client.health import commands
 from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
@@ -34,7 +35,6 @@ MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
 GROWTH = "#/growth"
-SECOND_GATEWAY = "--gateway", "127.0.0.1:9100", "--https", "off"  # private, because it may accept revoked keys
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
 WAIT = Advice("Wait: it heals by itself.")
@@ -99,16 +99,8 @@ CURES = {
         "Keep its applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",
     ),
-    ProblemKind.METADATA_SET_ASIDE: Advice(
-        "If you miss no file, delete that folder.",
-        "Until then, keep it. A leader that was cut off during a change leaves such a folder too, which is harmless.",
-    ),
 }
-START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
-DAMAGED_TABLES = (
-    "the tables of the metadata on this disk are damaged. A running `dfs serve` replaces them by itself if that loses "
-    "no change. Otherwise its log says why not, and it waits for `dfs serve --recover`"
-)
+START_SERVE = "start `dfs serve` if it is stopped, or read its log (for a service, see `systemctl status dfs`)"
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
 ERASED = {
     Remedy.EMPTY_TRASH: "the files in the trash",
@@ -317,42 +309,29 @@ def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
 
 
 def regain_majority(layout: Layout) -> list[Advice]:
-    """Recovery is offered only on a machine whose member answers, and only while no majority does."""
+    """While the cause is not known.  Only a `dfs serve` that has looked for it offers a recovery."""
     voters = [member for member in layout.members if member.is_voter]
     missing = [member for member in voters if not member.is_up]
     if 2 * len(missing) < len(voters):
         return [Advice("If this lasts, check the network between the metadata servers, and their free space.")]
     if layout.starter is not Starter.SERVE:
         return [start_members(missing, layout)]
-    todo = [_bring_back(missing, layout)]
-    paths = _paths(layout)
-    if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
-        host = left[0].host
-        text = f"Only if what is missing is lost for good, run this on {layout.machine_name(host)}."
-        reason = "It goes on from the metadata there, which may lack the last changes. What is missing must stay off."
-        here = [member.disk for member in left if member.host == host]
-        words = [paths[name] for name in here if not is_metadata_disk(name)]
-        words = words or [disk.path for disk in layout.machines.get(host, ()) if disk.path]
-        words += [word for name in here if is_metadata_disk(name) for word in ("--metadata", paths[name])]
-        look = f"To read the files meanwhile, run this on {layout.machine_name(host)}."
-        how = "It changes nothing. Name the machine's other disks too, and a free port with --gateway."
-        todo.append(_serve_again(look, how, host, layout, "--read-only", *words))
-        todo.append(_serve_again(text, reason, host, layout, "--recover", *words))
-    return todo
+
+    # Without a leader only the members tell of a machine, so one whose members are all silent seems to be down.
+    answering = {member.host for member in layout.members if member.is_up}
+    down = dict.fromkeys(layout.machine_name(member.host) for member in missing if member.host not in answering)
+    disks = [layout.member_name(member) for member in missing if member.host in answering]
+    places = [*(f"the machine {name}" for name in down), *disks]
+    later = Advice("If that does not help, the log of `dfs serve` names the cause and the next step within a minute.")
+    return [bring_back(places), later]
 
 
-def _paths(layout: Layout) -> dict[str, str]:
-    """Of the disks, by name."""
-    paths = {disk.name: disk.path for disk in layout.disks}
-    return paths | {member.disk: member.path for member in layout.members if is_metadata_disk(member.disk)}
-
-
-def _serve_again(text: str, reason: str, host: str, layout: Layout, *words: str) -> Advice:
-    servers: list[Disk | Member] = [*layout.disks, *layout.members]
-    if any(each.is_encrypted and each.host == host for each in servers):
-        words += ("--disk-key-file", "KEY_FILE")
-        reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
-    return Advice(text, reason, (("dfs", "serve", *words),))
+def bring_back(places: Sequence[str], reason: str = "") -> Advice:
+    """:param places: disks and machines.
+    :param reason: what is known of them.
+    """
+    check = "Check that the disks are mounted, and that `dfs serve` runs on each machine."
+    return Advice(f"Bring back {listed(places)}.", joined(reason, check))
 
 
 def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice]:
@@ -360,49 +339,34 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
     :param leader: its folder has the served state.  Another voter may be of the other side until it is replaced.
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
-    merges = "The files that only the other side has are added."
-    paths = _paths(layout)
-    served = next((each for each in layout.members if each.name == leader and paths.get(each.disk)), None)
+    merges = "Files that only the other state has are added. Its renames, deletes, users and settings are not."
     if layout.starter is not Starter.SERVE:
         return [Advice("Keep the state that is served.", joined(merges, holds), (("dfs", "rebuild"),))]
+    served = next((member for member in layout.members if member.name == leader and member.path), None)
     if served is None:  # the machines have not told their paths yet
-        return [Advice("Choose a side with `dfs serve --recover --from FOLDER`.", holds)]
+        return [Advice("Look again in a minute. dfs then shows the commands that choose a state.", holds)]
 
-    def step(text: str, reason: str, flag: str, host: str, folder: str, *more: str) -> Advice:
-        where = f" Run this on {layout.machine_name(host)}." if len(layout.machines) > 1 else ""
-        words = [disk.path for disk in layout.machines.get(host, ()) if disk.path]
-        ssds = [each.path for each in layout.members if each.host == host and is_metadata_disk(each.disk) and each.path]
-        words += [word for path in ssds[:1] for word in ("--metadata", path)]
-        words = words or [dirname(folder)]  # a machine that the cluster does not know, such as one with a clone
-        return _serve_again(text + where, reason, host, layout, flag, "--from", folder, *more, *words)
-
-    own = f"{paths[served.disk]}/{METADATA}"
     host, is_folder, path = witness.partition(":/")
+    other = f"/{path}"
     servers: list[Disk | Member] = [*layout.disks, *layout.members]
-    if is_folder and (host, dirname(f"/{path}")) not in [(each.host, each.path) for each in servers]:
-        merges = "The other side lies on a copy of a disk, so the files that only one side has are not added."
-    keep = step("Keep the state that is served.", joined(merges, holds), "--recover", served.host, own)
+    if is_folder and (host, dirname(other)) not in [(each.host, each.path) for each in servers]:
+        merges = "The other state lies on a clone of a disk, so the files that only that state has are not added."
+    here = commands.line_of(layout, served.host)
+    own = f"{served.path}/{METADATA}"
+    keep = commands.recover(here, "To keep the state that is served", joined(merges, holds), own)
     if not is_folder:
-        mount = Advice("If a disk with the later metadata is away, mount it before you choose.")
-        elsewhere = Advice("If a machine that serves nothing has that disk, run `dfs serve --recover` there.")
+        mount = Advice("If a disk with the newer metadata is away, mount it before you choose.")
+        elsewhere = Advice("If a machine that serves nothing has that disk, run `dfs status` there.")
         return [mount, elsewhere, keep] if len(layout.machines) > 1 else [mount, keep]
-    look = "To see first what the other side has, serve it beside this one."
+
+    there = commands.line_of(layout, host)
+    if not (there.disks or there.metadata):  # a machine that the cluster does not know, such as one with a clone
+        there = evolve(there, disks=(dirname(other),))
     return [
         keep,
-        step("Or go on from the other side.", "You can choose again later.", "--recover", host, f"/{path}"),
-        step(look, "It changes nothing.", "--read-only", host, f"/{path}", *SECOND_GATEWAY),
+        commands.recover(there, "To go on from the other state instead", "You can choose again later.", other),
+        commands.read_only(there, "To see the files of the other state first", other),
     ]
-
-
-def _bring_back(missing: Sequence[Member], layout: Layout) -> Advice:
-    """Without a leader only the members tell of a machine, so one whose members are all silent seems to be down."""
-    answering = {member.host for member in layout.members if member.is_up}
-    hosts = dict.fromkeys(member.host for member in missing if member.host not in answering)
-    down = [layout.machine_name(host) for host in hosts]
-    places = [*down, *(layout.member_name(member) for member in missing if member.host in answering)]
-    seems = f"{listed(down)} seem{'s' * (len(down) == 1)} to be down." if down else ""
-    check = "Check that `dfs serve` runs there, and that the disks are mounted."
-    return Advice(f"Bring back {listed(places)}.", joined(seems, check))
 
 
 def free_members(full: Sequence[Member], layout: Layout) -> Advice:
@@ -422,8 +386,8 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
         return []
     names = tuple(disk.name for disk in disks)
     removals = _commands(("dfs", "node", "remove", name) for name in names)
-    commands = (("dfs", "retire", *names),) if layout.starter is Starter.SERVE else removals
-    return [Advice("Or go on without it.", "The other disks hold all that it held.", commands)]
+    lines = (("dfs", "retire", *names),) if layout.starter is Starter.SERVE else removals
+    return [Advice("Or go on without it.", "The other disks hold all that it held.", lines)]
 
 
 def upgrade(where: str) -> Advice:
@@ -433,8 +397,8 @@ def upgrade(where: str) -> Advice:
 
 
 def announce_maintenance(disks: Sequence[Disk]) -> Advice:
-    commands = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
-    return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", commands)
+    lines = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
+    return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", lines)
 
 
 def regain_quorum(layout: Layout) -> Advice:
@@ -488,6 +452,10 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
         reason = "Its new files are kept, and `dfs status` then says how to add them."
         return [Advice(text, reason), Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")]
+    if kind is ProblemKind.METADATA_SET_ASIDE:
+        host, _, path = subject.partition(":/")
+        reason = "It erases only that old metadata, for good. Keeping it does no harm."
+        return [commands.discard(commands.line_of(layout, host), "If you miss no file", reason, f"/{path}")]
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),
@@ -548,17 +516,17 @@ def precautions(facts: Facts) -> list[Advice]:
 
 
 def _superseded_metadata(facts: Facts) -> list[Advice]:
-    folders = facts.backups.superseded if facts.backups else ()
-    if not folders:
-        return []
-
     layout = facts.layout
-    names = []
-    for folder in folders:
-        where = f" on {layout.machine_name(folder.host)}" if len(layout.machines) > 1 else ""
-        names.append(f"{folder.path}{where} ({format_size(folder.length)})")
-    reason = "That is old metadata, from before a disk was away or a recovery. The cluster has all its changes."
-    return [Advice(f"If you need the space, delete {listed(names)}.", reason)]
+    reason = "It is from before a recovery, or from a disk that was away. The cluster has all its changes."
+    return [
+        commands.discard(
+            commands.line_of(layout, folder.host),
+            f"To free the {format_size(folder.length)} that old metadata takes",
+            reason,
+            folder.path,
+        )
+        for folder in (facts.backups.superseded if facts.backups else ())[:MAX_COMMANDS]
+    ]
 
 
 def _faster_metadata(facts: Facts) -> list[Advice]:

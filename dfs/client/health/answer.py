@@ -49,6 +49,11 @@ class Advice:
             for words in self.commands
         ]
 
+    def sentence_for(self, cluster: Sequence[str]) -> str:
+        """All of it in one line, with the flags of :meth:`lines`."""
+        commands = " and ".join(f"`{line}`" for line in self.lines(cluster))
+        return joined(self.text, self.reason, commands and f"Run {commands}.")
+
 
 @frozen
 class Problem:
@@ -74,9 +79,12 @@ class Problem:
 
     def sentence_for(self, cluster: Sequence[str]) -> str:
         """The same, with the flags of :meth:`Advice.lines`."""
-        first = self.advice[0] if self.advice else Advice("")
-        commands = " and ".join(f"`{line}`" for line in first.lines(cluster))
-        return joined(self.summary, self.effect, first.text, first.reason, commands and f"Run {commands}.")
+        return joined(self.summary, self.effect, *(step.sentence_for(cluster) for step in self.advice[:1]))
+
+    @property
+    def message(self) -> str:
+        """All of it in one line, with all advice.  It is for a log."""
+        return joined(self.summary, self.effect, *(step.sentence_for(()) for step in self.advice))
 
 
 @frozen

@@ -19,6 +19,7 @@ class Facts:
     :ivar leader: the member that answered as the leader.
     :ivar followed: the leader that the others follow, if it did not answer.
     :ivar silences: by address, why a member gave no answer.
+    :ivar outages: why there is no leader, as the machines' `dfs serve` have told the members.
     :ivar dead_in_ms: until the first silent disk counts as dead.
     :ivar samples: of the used space, oldest first.
     :ivar hour: now, in hours since 1970.
@@ -33,6 +34,7 @@ class Facts:
     files: int = 0
     bytes: int = 0
     alarms: tuple[m.Alarm, ...] = ()
+    outages: tuple[m.ServeOutage, ...] = ()
     healing: m.Redundancy | None = None
     coding: m.Coding | None = None
     safety: m.Safety | None = None

@@ -8,12 +8,13 @@ from dfs.client.health import advice
 from dfs.client.health.answer import Health, Problem, Tone, Verdict
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Layout
-from dfs.client.health.problems import NOT_SERVED, problems
+from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
+from dfs.client.health.problems import problems
 from dfs.client.health.room import can_upload, room
 from dfs.client.health.survival import can_read, survival
 from dfs.client.health.verdict import STILL_STORED, further_advice, verdict
 from dfs.client.health.words import joined
-from dfs.protocol.messages import ProblemKind
+from dfs.protocol.messages import ProblemKind, ServeOutage
 from dfs.protocol.values import NodeState
 
 
@@ -45,15 +46,18 @@ def judge(facts: Facts) -> Health:
     return evolve(health, verdict=verdict(facts, health), advice=tuple(further_advice(facts, health)))
 
 
-def unreachable(last: Health | None, why: str) -> Health:
+def unreachable(last: Health | None, why: str, outage: ServeOutage | None = None) -> Health:
     """The Health while no metadata server answers.
 
     :param last: the latest one that was had, which tells where the servers are.
     :param why: the message of the error.
+    :param outage: what `dfs serve` on this machine says of it.
     """
     layout = last.layout if last else Layout()
     layout = evolve(layout, members=tuple(evolve(member, is_up=False) for member in layout.members))
     todo = tuple(advice.reach_cluster(layout, why))
     problem = Problem(ProblemKind.NO_LEADER, "", Tone.MISSING, "The cluster does not answer.", NOT_SERVED, todo)
+    if known := most_telling([outage] if outage else []):
+        problem = problem_of(known)
     said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, STILL_STORED), problem, STILL_STORED)
     return Health(said, (problem,), layout, last.cluster_id if last else "", can_read=False, can_upload=False)

@@ -15,9 +15,10 @@ from dfs.client.health import advice
 from dfs.client.health.answer import Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
+from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
 from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
-from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, trash_warning
+from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, too_few_answer, trash_warning
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy, TrashCause
 from dfs.protocol.messages import ProblemKind as Kind
@@ -31,7 +32,6 @@ FOR_CAUSE = {
     TrashCause.TABLES: "for lack of room for the metadata",
     TrashCause.SETTING: "because of a limit that was set",
 }
-NOT_SERVED = "No file can be read or stored."
 CHECKING = "The files are being checked."
 
 
@@ -61,6 +61,8 @@ class _Finder:
         self._loss = _loss(facts, can_read)
 
     def all(self) -> list[Problem]:
+        if problem := self._reported_outage():
+            return [problem]
         too_old = [*self._refused_as_too_old()]
         if self._facts.leader is None:
             return [*too_old, self._no_leader(), *self._other_alarms()]
@@ -111,6 +113,14 @@ class _Finder:
 
     # ---- the metadata
 
+    def _reported_outage(self) -> Problem | None:
+        """The cause that `dfs serve` has found.  It replaces its symptoms: silent members, and their alarms."""
+        facts = self._facts
+        outage = most_telling(facts.outages)
+        if outage is None or facts.leader is not None or facts.followed is not None:
+            return None
+        return problem_of(outage, [member.disk for member in self._silent if member.disk])
+
     def _no_leader(self) -> Problem:
         """Without a leader nobody knows how the disks stand, so they are no problems of their own."""
         facts, layout = self._facts, self._layout
@@ -122,11 +132,10 @@ class _Finder:
         for member in layout.members:
             self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
             self._take(member.disk, Kind.DISK)
-        summary = "The metadata servers have no leader."
-        if self._silent:
-            answering = len(layout.members) - len(self._silent)
-            summary = f"Only {answering} of {len(layout.members)} metadata servers answer{'s' * (answering == 1)}"
-            summary += ", and there is no leader."
+        summary = "The metadata servers have not chosen a leader."
+        voters = [member for member in layout.members if member.is_voter]
+        if voters and 2 * sum(member.is_up for member in voters) <= len(voters):
+            summary = too_few_answer(len(layout.members) - len(self._silent), len(layout.members))
         disks = tuple(member.disk for member in self._silent if member.disk)
         todo = [advice.free_members(full, layout)] if full else advice.regain_majority(layout)
         if too_old := list(filter(self._is_too_old, layout.members)):  # a recovery would leave them a second history

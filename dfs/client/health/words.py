@@ -76,6 +76,12 @@ def rounded(seconds: float) -> str:
     return f"{round(seconds / DAY)} days"
 
 
+def too_few_answer(answering: int, members: int) -> str:
+    if not answering:
+        return "No metadata server answers."
+    return f"Only {answering} of {members} metadata servers answer{'s' * (answering == 1)}, which is too few."
+
+
 def scheme_name(scheme: Scheme) -> str:
     return f"the erasure code {scheme}" if scheme.is_coded else str(scheme)
 

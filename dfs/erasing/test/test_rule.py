@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.erasing.proofs import (
     Cause,
+    DiscardedFolder,
     DiskKey,
     DuplicatePiece,
     EmptySegment,
@@ -93,6 +94,14 @@ def member_folders() -> Iterator[Case]:
             yield MemberFolder(has_entries, is_removed, lineage, LINEAGES[served], is_forked), is_allowed
 
 
+def discarded_folders() -> Iterator[Case]:
+    for served, own in product(HISTORIES, [None, *HISTORIES]):
+        lineage = None if own is None else LINEAGES[own]
+        for is_forked, is_given_up in product(BOOLEANS, repeat=2):
+            is_allowed = (own is None or has_all(served, own) or is_given_up) and not is_forked
+            yield DiscardedFolder(lineage, LINEAGES[served], is_forked, is_given_up), is_allowed
+
+
 def disk_keys() -> Iterator[Case]:
     disks = [each for count in range(3) for each in product([None, *HISTORIES], repeat=count)]
     for served, members, is_refused in product(HISTORIES, disks, BOOLEANS):
@@ -124,6 +133,10 @@ class RuleTests(SynchronousTestCase):
         """S85: a member's folder goes only if the member was removed or never used, its whole log is readable and
         contained in the served state, and no fork is open."""
         self.search(member_folders(), "MEMBER_")
+
+    def test_discarded_folders(self) -> None:
+        """S85: not even the owner's command erases a branch before the owner has chosen against it."""
+        self.search(discarded_folders(), "DISCARD_")
 
     def test_disk_keys(self) -> None:
         """S85: a disk's key goes only if the disk was refused as removed, and no member's folder on it has more."""

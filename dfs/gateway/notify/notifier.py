@@ -15,7 +15,6 @@ from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.events.sender import Connect, Sender
 from dfs.client.health import Health, Problem, ProblemKind, Tone
-from dfs.client.health.judge import unreachable
 from dfs.client.health.words import sentence_of
 from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
@@ -194,7 +193,8 @@ class Notifier:
         try:
             self._health = await within(self._services, LOOK_WAIT, self._services.health(counts=False))
         except Unavailable as error:
-            return unreachable(self._health, error.message).problems, Evidence()
+            health = await self._services.health_without_members(self._health, error.message)
+            return health.problems, Evidence()
         except DFSError as error:  # the cluster answers, but has revoked the login, for example
             summary = f"The gateway {self._name} cannot watch the cluster."
             problem = Problem(ProblemKind.GATEWAY, self._name, Tone.DOUBT, summary, sentence_of(error.message))

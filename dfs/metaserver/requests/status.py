@@ -26,6 +26,7 @@ from dfs.metaserver.tables.records import Head, NodeRecord
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHECKPOINTS, MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
+    MAX_OUTAGES,
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
@@ -36,8 +37,10 @@ from dfs.protocol.messages import (
     GetStatus,
     MetaMember,
     ProblemKind,
+    ReportOutage,
     ReportStop,
     Right,
+    ServeOutage,
     Status,
 )
 from dfs.protocol.rights.judge import Principal
@@ -55,6 +58,9 @@ MOMENT = 0.1
 
 UNLED = 15.0
 """Seconds without a leader until that is an alarm."""
+
+OUTAGE_LASTS = 30.0
+"""Seconds for which a machine's report of an outage counts."""
 
 NO_DEBT = Debt(chunks=0, bytes=0, single=0, lost=0, unplaceable=0, scanning=False)
 
@@ -96,6 +102,7 @@ class StatusRequests:
         self._debt = NO_DEBT
         self._led_at: float | None = None
         self._stopped: dict[str, str] = {}  # why, by member
+        self._outages: dict[str, tuple[float, ServeOutage]] = {}  # by host, with the time of the report
         self._ticker = Ticker(services.runtime.reactor, REFRESH, self._tick, "status")
 
     def start(self) -> None:
@@ -120,6 +127,7 @@ class StatusRequests:
         self._tell_unserved(raft)
         self._tell_unled(raft)
         self._tell_stopped(raft)
+        self._expire_outages(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
@@ -132,11 +140,7 @@ class StatusRequests:
             if each.trouble
         }
         if raft.lacks_tables:
-            now[raft.node] = (
-                f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run. If all have "
-                "lost theirs, `dfs serve` loads their backup. Where that may lose changes, its log says so, and it "
-                "waits for `dfs serve --recover`"
-            )
+            now[raft.node] = f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run"
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
     def _tell_unled(self, raft: RaftStatus) -> None:
@@ -157,6 +161,20 @@ class StatusRequests:
         self._stopped[peer.name] = report.sentence
         self._tell_stopped(self._raft())
         return Done()
+
+    async def report_outage(self, report: ReportOutage) -> Done:
+        """Any member takes it, because there is no leader."""
+        host = report.outage.host
+        if host in self._outages or len(self._outages) < MAX_OUTAGES:
+            self._outages[host] = self._services.seconds(), report.outage
+        return Done()
+
+    def _expire_outages(self, raft: RaftStatus) -> None:
+        if raft.leader is not None:
+            self._outages.clear()
+        for host, (reported_at, _) in list(self._outages.items()):
+            if self._services.seconds() - reported_at > OUTAGE_LASTS:
+                del self._outages[host]
 
     def member_connected(self, name: str) -> None:
         self._stopped.pop(name, None)
@@ -227,6 +245,7 @@ class StatusRequests:
             typed_alarms=alarms,
             labels=view.labels if view is not None else (),
             version=__version__,
+            outages=tuple(outage for _, outage in self._outages.values()),
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:

@@ -11,6 +11,7 @@ from dfs.disk.marks import Fullness
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
+from dfs.protocol.messages.outages import MAX_OUTAGES, OUTAGE_LEVEL, ServeOutage
 from dfs.protocol.messages.safety import Alarm, DiskLabel
 from dfs.protocol.values import Address, NodeName, NodeState
 
@@ -180,7 +181,8 @@ class ChunkServerInfo:
 @record
 class Status:
     """One metadata node's view.  ``leader`` is a node name or None; ``applied`` and ``version`` are its own.
-    ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases."""
+    ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases.
+    ``outages`` are what machines have lately reported to a node that knows no leader."""
 
     cluster_id: Bytes16
     node: NodeName
@@ -201,3 +203,4 @@ class Status:
     typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(6)] = ()
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(6)] = ()
     version: Annotated[ProgramVersion, Since(6)] = ""
+    outages: Annotated[tuple[ServeOutage, ...], AtMost(MAX_OUTAGES), Since(OUTAGE_LEVEL)] = ()

@@ -22,7 +22,7 @@ class ProblemKind(enum.StrEnum):
     """What is wrong.  Webhooks and metrics show these words, so they never change.  Each comment names the subject."""
 
     # Found by clients (dfs.client.health), which also merge alarms of these kinds into their own findings.
-    NO_LEADER = "no-leader"  # none; of an alarm, the member that knows no leader
+    NO_LEADER = "no-leader"  # none, or an OutageCause; of an alarm, the member that knows no leader
     MACHINE = "machine"  # its host
     DISK = "disk"  # its chunk server
     MEMBER = "member"  # the metadata server

@@ -34,6 +34,7 @@ from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, look
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
+from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.system import RealSystem
 
 FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
@@ -219,7 +220,7 @@ class MachineTests(SynchronousTestCase):
         self.told.clear()
         patches = self.refusing("disk.json")
         self.machine = Machine(ServeOptions((self.a, self.b), "127.0.0.1", "nas"), self.runtime, self.told.append)
-        waiting = Deferred.fromCoroutine(self.machine.wait_for_disks())
+        waiting = Deferred.fromCoroutine(wait_for_disks(self.machine, self.told.append))
         self.clock.pump([0.5] * 10)
         for path, line in zip((self.a, self.b), self.told[1:], strict=True):
             self.assertIn(f"`sudo chown -R 54321 {path}`", line)

@@ -1,4 +1,4 @@
-"""How `dfs serve` ends, and when it tells of trouble."""
+"""How `dfs serve` ends."""
 
 from types import SimpleNamespace
 
@@ -8,8 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.serve.machine import ServeOptions
-from dfs.serve.outage import Outage
-from dfs.serve.service import CALM, STUCK_AFTER, Service
+from dfs.serve.service import CALM, Service
 
 OPTIONS = ServeOptions(())
 
@@ -47,16 +46,3 @@ class EndTests(SynchronousTestCase):
         self.work.errback(CommandFailed("the gateway cannot start"))
         self.clock.advance(CALM)
         self.assertEqual(self.failureResultOf(self.running, CommandFailed).value.message, "the gateway cannot start")
-
-
-class TroubleTests(SynchronousTestCase):
-    def test_pause(self):
-        """The election after a pause of the machine is no reason to advise a recovery, but lasting trouble is."""
-        clock, told = Clock(), []
-        machine = SimpleNamespace(options=OPTIONS)
-        service = Service(machine, SimpleNamespace(), SimpleNamespace(reactor=clock), 60.0, told.append)
-        service._note_outage(None)
-        for expected in ([], ["no leader"]):
-            clock.advance(STUCK_AFTER + 1)
-            service._note_outage(Outage("no leader"))
-            self.assertEqual(told, expected)

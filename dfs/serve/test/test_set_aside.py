@@ -9,7 +9,7 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
-from dfs.serve.set_aside import Standing, folder_proof, standing_of
+from dfs.serve.set_aside import Standing, discard_proof, folder_proof, standing_of
 from dfs.serve.test.histories import COMMON, LEFT, RIGHT, STATES
 
 
@@ -34,6 +34,13 @@ class StandingTests(SynchronousTestCase):
         given_up = Fork(LEFT.lineage, "a:/1/metadata", has_member=True, is_given_up=True)
         standings = [standing_of(LEFT.member(), served) for served in (leader(RIGHT), leader(RIGHT, given_up))]
         self.assertEqual(standings, [Standing.FORKED, Standing.DOUBTFUL])
+
+    def test_discard(self):
+        """The owner can discard the other branch only after choosing against it, and not during another fork."""
+        given_up = Fork(LEFT.lineage, "a:/1/metadata", has_member=True, is_given_up=True)
+        leaders = leader(RIGHT), leader(RIGHT, given_up), leader(RIGHT, given_up, Fork(LEFT.lineage, "b"))
+        permits = [try_permit(discard_proof(LEFT.member(), served)) for served in leaders]
+        self.assertEqual([each is not None for each in permits], [False, True, False])
 
     def test_end_of_the_log(self):
         """An entry that is not known to be committed opens a fork, if a recovery may have gone on without it."""

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
+from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
 from dfs.runtime.interfaces import ILane, IThreads
 from dfs.runtime.local_cluster import KEY_FILE
@@ -148,11 +149,13 @@ class SimulatedSystem:
 
     :ivar mounts: the file systems by mount point.  That of a failed drive stays until it is unmounted.
     :ivar memory: what the system's own disk remembers.
+    :ivar outage: what the running `dfs serve` has published.
     """
 
     def __init__(self, host: SimulatedHost) -> None:
         self.mounts: dict[str, SimulatedDisk] = {}
         self.memory: dict[str, str] = {}
+        self.outage: ServeOutage | None = None
         self._ip, self._own, self._devices = host.ip, host.disk, count(1)
         self._own.make_folders(ROOT)
 
@@ -197,6 +200,9 @@ class SimulatedSystem:
 
     def remember(self, cluster: str, text: str) -> None:
         self.memory[cluster] = text
+
+    def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
+        self.outage = outage
 
     def own_address(self, peers: Iterable[str]) -> str:
         return self._ip

@@ -87,6 +87,8 @@ class Hunt:
             for step in range(STEPS):
                 await self._step(step, mix)
             await self.finish(dice.chance(0.5), partial(self._work, dice=dice, delete_chance=0.8))
+            if health := await self.owner.health():
+                self.operations["discard"] += await self.owner.discard(health)
         except (AssertionError, DFSError) as error:
             self._violations.append(f"{type(error).__name__}: {error}")
 

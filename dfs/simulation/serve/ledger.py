@@ -4,16 +4,17 @@ The ledger reads the drives after each operation that may erase something, and b
 something.  It knows neither runs nor epochs, and nothing of how the product decides to erase.  A drive that has lost
 its key, is retired, or that the owner was told to erase, holds nothing.
 
-The product itself may let two things go:
+The product itself may let three things go:
 
 - The pieces of a deleted file, after the time of the trash.  If a fork was open at the delete, that must have ended.
 - An entry that an event has taken from other drives, and that is left in logs only.  No member knows that it was
   committed, so Raft may overwrite it.
+- At `dfs meta discard`, an entry that the owner has chosen against, or that a recovery has left behind.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from dfs.protocol.redundancy import chunk_of
@@ -56,6 +57,7 @@ class Ledger:
         self._reader = DriveReader()
         self._held: dict[Drive, Holdings] = {}
         self._is_audit_due = False
+        self._discarding: dict[Drive, str] = {}  # the event, by drive
 
     # ---- what the drives hold
 
@@ -106,7 +108,9 @@ class Ledger:
             for change in self.changes:
                 is_gone = change in held.entries and change not in left.entries
                 is_unknown_to_raft = change in self.thinned and change not in applied_before
-                if is_gone and not is_unknown_to_raft:
+                if is_gone and drive in self._discarding and not self._is_needed(change, applied_before):
+                    self.thinned[change] = self._discarding[drive]
+                elif is_gone and not is_unknown_to_raft:
                     self._report(f"dfs {how} the last entry of {change}")
 
             gone = held.pieces - left.pieces
@@ -115,6 +119,10 @@ class Ledger:
                 is_needed = not all(gives_chunk(left.pieces, file.file_id, chunk) for chunk in chunks)
                 if is_needed and not self._may_go(file):
                     self._report(f"dfs {how} a last piece of {file.name}")
+
+    def _is_needed(self, change: Change, applied: Collection[Change]) -> bool:
+        """Whether not even the owner's command may take its last entry: it is known, and nobody chose against it."""
+        return change in applied and change not in self.given_up and change not in self.thinned
 
     def _may_go(self, file: StoredFile) -> bool:
         if file.kept_until is None or self._world.clock.now < file.kept_until:
@@ -137,6 +145,17 @@ class Ledger:
         self.audit()
         yield
         self.excuse(name)
+
+    @contextmanager
+    def discarding(self, drive: Drive, event: str) -> Iterator[None]:
+        """While `dfs meta discard` runs, entries that the owner has given up may leave this drive."""
+        self.audit()
+        self._discarding[drive] = event
+        try:
+            yield
+            self.audit()
+        finally:
+            del self._discarding[drive]
 
     def excuse(self, event: str) -> None:
         """Whatever has gone since the drives were last read was taken by this event."""

@@ -15,6 +15,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine, ServeOptions
+from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.peers import Peers
 from dfs.serve.reconciler import Reconciler, View
 from dfs.serve.servers import GatewayAddresses, Servers
@@ -53,6 +54,7 @@ class ServedMachine:
         self.state: Machine | None = None
         self.is_announced = False
         self.servers: Servers | None = None  # of the latest start
+        self.service: Service | None = None  # likewise
         self.told: list[str] = []
         self.refusals: list[str] = []
         self.defects: list[Failure] = []
@@ -118,6 +120,7 @@ class ServedMachine:
         :param base: of --from.
         """
         self.kill()
+        self.service = None
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
         metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
@@ -149,11 +152,12 @@ class ServedMachine:
         elif not is_there and is_new:
             state.found()
         elif not is_there:
-            await state.wait_for_disks()
+            await wait_for_disks(state, self._tell)
         await state.saved()
         doors = GatewayAddresses(Address(self.host.ip, 9000), None)
         self.servers = servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
-        await Service(state, servers, runtime, DEAD_AFTER, self._tell).run((), is_new, recover, self, peers)
+        self.service = service = Service(state, servers, runtime, DEAD_AFTER, self._tell)
+        await service.run((), is_new, recover, self, peers)
 
     def _ended(self, outcome: Failure | None, state: Machine) -> None:
         if outcome is not None and outcome.check(CommandFailed, DFSError):
@@ -175,6 +179,7 @@ class ServedMachine:
         for node in self.launcher.nodes():
             node.kill()
         self.host.kill()
+        self.system.outage = None
         self.launcher.poll()
 
     def cut_power(self) -> None:
@@ -182,6 +187,7 @@ class ServedMachine:
         for node in self.launcher.nodes():
             node.crash()
         self.host.crash()
+        self.system.outage = None
         self.launcher.poll()
         for path, drive in self.drives.items():
             if self.is_mounted(path):

@@ -6,6 +6,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from posixpath import dirname
 from string import ascii_lowercase
 
 from attrs import frozen
@@ -17,12 +18,16 @@ from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.client.health.answer import Problem
+from dfs.client.health.judge import unreachable
+from dfs.client.health.outages import NOT_SERVED
 from dfs.client.logins import Login
 from dfs.metaserver.tables import schema
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve.outage_report import ANSWERS_AGAIN
 from dfs.serve.record import DiskRecord
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
@@ -49,10 +54,7 @@ OUTCOMES = (
 )  # fmt: skip
 """How the last sentence of a recovery begins."""
 
-OUTAGES = ("nothing is served", "the cluster answers again")
-"""How the lines of the log begin that tell whether there is a leader."""
-
-RECOVER_COMMAND = re.compile(r"dfs serve --recover(?: --from (\S+))?")
+RECOVER_COMMAND = re.compile(r"Run `dfs serve --recover(?: --from (\S+))?")
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
@@ -176,10 +178,12 @@ class Owner:
 
     async def status(self, at: ServedMachine | None = None) -> Health | None:
         """What `dfs status` shows, also without a leader."""
-        with suppress(DFSError):
+        try:
             async with self.client(at) as client:
                 return await client.monitor.health()
-        return None
+        except DFSError as error:
+            outage = at.system.outage if at else None
+            return unreachable(None, error.message, outage) if outage else None
 
     async def health(self, at: ServedMachine | None = None) -> Health | None:
         """None without a leader."""
@@ -411,7 +415,7 @@ class Owner:
         if machine.state is None or (status is not None and status.is_serving):
             return False
 
-        outages = [line for line in machine.log if line.startswith(OUTAGES)]
+        outages = [line for line in machine.log if NOT_SERVED in line or line == ANSWERS_AGAIN]
         if outages and (command := RECOVER_COMMAND.search(outages[-1])):
             await self.recover(machine, command[1] or "")
             return True
@@ -558,11 +562,19 @@ class Owner:
                 self.machines.remove(machine)
         return len(retired)
 
-    def delete_folder(self, drive: Drive, name: str) -> None:
-        """`rm -r` of a folder that was set aside."""
-        self.world.note(f"the owner deletes {name} on {drive.name}")
-        with self.ledger.event(f"the owner has deleted {name} on {drive.name}"):
-            drive.files.remove_tree(f"{ROOT}/{name}")
+    async def discard(self, health: Health, is_wanted: Callable[[Drive], bool] = lambda drive: True) -> int:
+        """Type each `dfs meta discard` that this status prints for such a drive.  Returns how many were obeyed."""
+        erased = 0
+        for step in (*(step for problem in health.problems for step in problem.advice), *health.advice):
+            for *words, folder in step.commands:
+                machine = self._named_in(step.text) if words == ["dfs", "meta", "discard"] else None
+                drive = machine.drives.get(dirname(folder)) if machine else None
+                if machine and machine.state and machine.service and drive and is_wanted(drive):
+                    self.world.note(f"the owner discards {folder} on {machine.name}")
+                    with self.ledger.discarding(drive, f"the owner has discarded {folder}"), suppress(CommandFailed):
+                        await machine.service.discard(folder)
+                        erased += 1
+        return erased
 
     async def undrain(self, at: ServedMachine, name: str) -> None:
         """`dfs node undrain`.  Raises DFSError."""

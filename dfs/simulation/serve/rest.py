@@ -208,7 +208,7 @@ class Rest:
         if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
             return " ".join(each.summary for each in problems)
         if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
-            self._clear_removed_disks(nodes, health)
+            await self._clear_removed_disks(nodes, health)
             return f"only {[node.name for node in nodes]} are in use"
         if (coding.waiting_bytes or coding.is_counting) and not has_losses:
             return f"files are not stored as is set: {coding.obstacle}"
@@ -223,16 +223,10 @@ class Rest:
             return f"{seats.leader} leads, although there is a metadata disk"
         return ""
 
-    def _clear_removed_disks(self, nodes: list[NodeInfo], health: Health) -> None:
-        """A removed disk is not retired while a folder lies on it of which status says to delete it."""
-        advised = {each.subject for each in health.problems if each.kind is ProblemKind.METADATA_SET_ASIDE}
-        for machine, path, drive in self._owner.drives():
-            record = record_of(drive)
-            if machine.state is None or record is None or record.name in {node.name for node in nodes}:
-                continue
-            prefix = f"{machine.state.shown_host}:{path}/"
-            for subject in sorted(each for each in advised if each.startswith(prefix)):
-                self._owner.delete_folder(drive, subject.removeprefix(prefix))
+    async def _clear_removed_disks(self, nodes: list[NodeInfo], health: Health) -> None:
+        """A removed disk is not retired while a folder lies on it that status says to discard."""
+        names = {node.name for node in nodes}
+        await self._owner.discard(health, lambda drive: bool((record := record_of(drive)) and record.name not in names))
 
     def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
         """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""

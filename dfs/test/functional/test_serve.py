@@ -191,8 +191,11 @@ class MoreTests(TrafficCase):
         for disk in (one, two):
             os.rename(f"{disk}-lost", disk)
         self.until(lambda: len(self.seats()) == 3, "three members")
-        old = f"delete {one}/metadata.before-recovery"
+        old = f"meta discard {one}/metadata.before-recovery"
         self.until(lambda: old in (shown := self.dfs("status")) and "Nothing needs you" in shown, "the old folders")
+        self.assertEqual(self.run_dfs("meta", "discard", f"{three}/metadata").returncode, 3)
+        self.assertIn("is erased", self.dfs(*old.split()))
+        self.assertFalse(os.path.exists(f"{one}/metadata.before-recovery"))
         self.assertEqual(self.dfs("cat", "notes/b"), "later")
 
     def test_two_recoveries(self):

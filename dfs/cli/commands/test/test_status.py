@@ -22,8 +22,9 @@ from dfs.client.errors import Unavailable
 from dfs.client.health.advice import START_SERVE
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import COPIES, ONE, served
+from dfs.client.outage_file import OutageFile
 from dfs.protocol.errors import Disconnected
-from dfs.protocol.messages import Alarm, GetStatus, Status
+from dfs.protocol.messages import Alarm, GetStatus, ServeLine, ServeOutage, Status
 from dfs.protocol.messages.space import TrashCause, TrashCut, TrashState
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.local_cluster import DISK_FILE
@@ -84,7 +85,7 @@ class TextTests(SynchronousTestCase):
             (["dead", "dead"], machine, "nasa does not answer", "No file is lost", "`dfs serve` runs there"),
             (["full"] * 4, {}, "The disks are full", "All files can be read", "Add a disk"),
             (["dead"], lost, "cannot be read", "Too few of their copies", "dfs --dir d fsck"),
-            ([], no_leader, "there is no leader", "Stored files stay on the disks", "Bring back /mnt/1"),
+            ([], no_leader, "which is too few", "Stored files stay on the disks", "Bring back /mnt/1"),
             ([], {"chunks": 2, "aside": 2}, "no disk can take it", "All files can be read", "Add a disk"),
             ([], {"alarms": sick, "files": None}, "is in trouble", "All files can be read", "Check the disk"),
             ([], {"alarms": mirror}, "mirror m is late", "Every file survives", "dfs --dir d mirror list"),
@@ -198,9 +199,25 @@ class StatusTests(SynchronousTestCase):
             asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
             hint = self.assertRaises(Unavailable, self.do, asking).hint
             self.assertEqual((hint.startswith(START_SERVE), "--meta" in hint), (True, not words))
-        os.makedirs(os.path.join(disk, "metadata", "tables", "DAMAGED"))
-        asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
-        self.assertIn("`dfs serve --recover`", self.assertRaises(Unavailable, self.do, asking).hint)
+
+    def test_cause_without_any_member(self) -> None:
+        """It comes from the `dfs serve` of this machine, but only for as long as that runs."""
+        for node in self.cluster.meta.values():
+            node.kill()
+        self.patch(command, "folder_login", lambda *_: self.login)
+        self.patch(os, "environ", {"XDG_CONFIG_HOME": self.mktemp()})
+        options = parse(["status", "--json"])
+
+        def hint() -> str:
+            addresses = list(self.cluster.peers.values())
+            asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
+            return self.assertRaises(Unavailable, self.do, asking).hint
+
+        file = OutageFile()
+        file.publish(self.login.cluster, ServeOutage("old-state", "a", ServeLine("nas", ("/mnt/1",))))
+        self.assertRegex(hint(), "^The disks hold an older state .* `dfs serve --recover /mnt/1`")
+        file.publish(self.login.cluster, None)
+        self.assertTrue(hint().startswith(START_SERVE))
 
     def test_failed_disk(self) -> None:
         """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""

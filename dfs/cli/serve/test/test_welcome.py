@@ -8,12 +8,11 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.serve import welcome
-from dfs.cli.serve.announcer import Announcer
+from dfs.cli.serve.announcer import STUCK_AFTER, Announcer
 from dfs.client.errors import Unavailable
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
 from dfs.protocol.messages import Coding
-from dfs.serve import service
 
 URLS = ["http://a:9000", "https://a:9443"]
 
@@ -81,7 +80,7 @@ class WelcomeTests(SynchronousTestCase):
         reconciler = SimpleNamespace(health=lambda _: fail(Unavailable("no member answers")))
         starting = Announcer(None, None, SimpleNamespace(reactor=clock), print, None, None, False, None)
         self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health(reconciler))))
-        clock.advance(service.STUCK_AFTER + 1)
+        clock.advance(STUCK_AFTER + 1)
         health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health(reconciler)))
         room, safety = welcome.lines(URLS, (), health, THREE)[3:]
         self.assertEqual(room, "room     not known yet")

@@ -44,6 +44,7 @@ def facts(*states, hosts="abcd", drives="123456", seats=(0, 1, 2), silent=(), fi
         if at in seats
     ]
     members = [evolve(member, is_up=at not in silent) for at, member in zip(seats, members, strict=False)]
+    members = [evolve(member, path=f"/mnt/{at + 1}") for at, member in zip(seats, members, strict=False)]
     healing = evolve(QUIET, **{key: more.pop(key) for key in list(more) if hasattr(QUIET, key)})
     safety = Safety(scheme, scheme.written_copies // 2 + 1, None if files is None else census(disks, files))
     usual = {"leader": "m", "files": len(files or ()), "bytes": 100, "healing": healing, "safety": safety}

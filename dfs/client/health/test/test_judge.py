@@ -14,7 +14,6 @@ from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING, Scheme
 
-WAYS = ("read-only", "recover")
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
 
 
@@ -540,11 +539,11 @@ class AdviceTests(SynchronousTestCase):
 
     def test_recovery_with_a_disk_key(self):
         """The command has the flag without which it is refused, whether a disk or a member tells of the key."""
-        given = served(silent=[0, 1], **NO_LEADER)
+        given = served(leader="nasa-1.m1", alarms=alarms((ProblemKind.FORKED, "")))
         for kind in ("disks", "members"):
             sealed = {kind: tuple(evolve(each, is_encrypted=True) for each in getattr(given.layout, kind))}
             found = commands(evolve(given, layout=evolve(given.layout, **sealed)))
-            self.assertEqual(found, [f"dfs serve --{way} /mnt/3 --disk-key-file KEY_FILE" for way in WAYS])
+            self.assertTrue(found[0].endswith("/mnt/4 --disk-key-file KEY_FILE"), found)
 
     def test_lost_files_do_not_heal(self):
         """Nothing promises healing while files cannot be read, and a disk that was replaced is asked back."""
@@ -627,7 +626,7 @@ class AdviceTests(SynchronousTestCase):
     def test_machine_without_leader(self):
         """A machine none of whose members answers is asked back as a whole."""
         for hosts, said in (
-            ("aabb", "Bring back nasa. nasa seems to be down. Check"),
+            ("aabb", "Bring back the machine nasa. Check"),
             ("aaab", "Bring back /mnt/1 on nasa and /mnt/2 on nasa. Check"),
         ):
             self.assertIn(said, judge(served(hosts=hosts, silent=[0, 1], **NO_LEADER)).problems[0].sentence)
@@ -647,11 +646,11 @@ class AdviceTests(SynchronousTestCase):
             self.assertEqual(len(judge(other).problems[0].advice), 1)
 
     def test_recovery(self):
-        """It is offered for a member that answers, and only while no majority does."""
-        self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), [f"dfs serve --{way} /mnt/3" for way in WAYS])
+        """It is not offered for a symptom.  Only a `dfs serve` that has looked for the cause offers it."""
+        self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), [])
         self.assertEqual(commands(served(silent=[0], **NO_LEADER)), [])
         (problem,) = unreachable(judge(served()), "no answer").problems
-        self.assertEqual([each.commands for each in problem.advice], [(), ()])
+        self.assertEqual([each.commands for each in problem.advice], [(), (), ()])
 
     def test_flags_of_the_reader(self):
         """A command reaches the cluster that the reader asked."""

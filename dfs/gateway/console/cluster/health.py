@@ -17,7 +17,6 @@ from dfs.client.api import Client
 from dfs.client.concurrency import locked, pause
 from dfs.client.health import Advice, Health, Tone, Verdict
 from dfs.client.health.advice import needs_owner
-from dfs.client.health.judge import unreachable
 from dfs.client.health.survival import metadata_fate, metadata_sentence
 from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
@@ -137,7 +136,8 @@ class SafetyPage:
         try:
             await within(services, WAIT, self._look())
         except DFSError as error:
-            self._is_stale, self._health = True, unreachable(self._health, error.message)
+            self._health = await services.health_without_members(self._health, error.message)
+            self._is_stale = True
         self._looked = services.runtime.reactor.seconds()
 
     async def _look(self) -> None:

@@ -148,7 +148,7 @@ class HealthTests(BrowserCase):
         self.sign_in()
         self.until(lambda: self.health()["headline"].startswith("Every file survives"), "three copies")
         subprocess.run(["umount", "--lazy", one, two], check=True)
-        self.until(lambda: "Only 1 of 3" in str(self.health()["problems"]), "the end of both members")
+        self.until(lambda: "--recover" in str(self.health()["problems"]), "the cause of the outage")
         health = self.agree("no leader", "No file can be read or stored.", ["no-leader"], None, "unavailable", False)
         bring_back, look, recover = health["problems"][0]["advice"]
         self.assertIn("--read-only", look["commands"][0])

@@ -84,7 +84,7 @@ class RecoveredElsewhereTests(BranchCase):
         first.start()
         self.wait(4 * DEAD_AFTER)
         self.assertEqual((first.state.config.epoch, self.do(self.owner.health(first))), (0, None))
-        self.assertIn(f"has forked: {self.third.host.ip} serves a state that lacks changes", first.told[-1])
+        self.assertIn(f"were used separately, and {self.third.host.ip} lacks changes", first.told[-1])
         return first
 
     def test_minority_waits_until_the_recovery_is_kept(self):
@@ -215,7 +215,8 @@ class FormerMemberTests(BranchCase):
         self.wait()
         health = self.do(self.owner.health())
         self.assertEqual((self.folders(nas), health.problems), ([path], ()))
-        self.assertRegex(health.advice[-1].text, rf"delete {path}/{SET_ASIDE} \([1-9][\d.]* [KM]iB\)")
+        self.assertRegex(health.advice[-1].text, r"free the [1-9][\d.]* [KM]iB")
+        self.assertEqual((self.do(self.owner.discard(health)), self.folders(nas)), (1, []))
 
     def test_one_of_two_fails_during_a_change(self):
         """Only its log has that entry, so the change was never acknowledged, and no fork opens (S69)."""

@@ -182,7 +182,7 @@ class PutBackTests(ForkCase):
         self.wait(60.0)
         self.put_back(image, nas, ONE, with_memory=False)
         self.assertFalse(self.is_serving())
-        self.assertIn("they hold an old state", nas.told[-1])
+        self.assertIn("The disks hold an older state", nas.told[-1])
         self.recover(nas)
         self.assertEqual((self.names(), self.forks()), (["files/00"], []))
 
@@ -220,7 +220,7 @@ class PutBackTests(ForkCase):
         lost.cut_power()
         self.put_back(image, founder, ONE)
         self.assertEqual((len(other.state.config.members), self.kept(other)), (3, []))
-        self.assertIn("disks were put back to an older state", other.told[-1])
+        self.assertIn("Some disks were restored to an older state", other.told[-1])
         self.recover(other)
         self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual((self.names()[0], self.forks()), (name, []))
@@ -423,7 +423,7 @@ class PutBackTests(ForkCase):
         self.wait()
         new.start()
         self.wait()
-        self.assertIn("disks were put back to an older state", new.told[-1])
+        self.assertIn("Some disks were restored to an older state", new.told[-1])
         return old, new
 
     def test_parted_members_are_no_majority(self):

@@ -100,7 +100,7 @@ class LostTablesTests(ServeCase):
         self.damage()
         self.boot(nas, THREE)
         self.wait(100.0)
-        self.assertEqual((self.told("made anew"), self.told("too few metadata members")), (0, 1))
+        self.assertEqual((self.told("made anew"), self.told("Bring back")), (0, 1))
         nas.mount(ONE)
         self.wait()
         self.check_whole()
@@ -149,7 +149,7 @@ class LostTablesTests(ServeCase):
         self.patch(restore, "MOST_REPLAYS", 0)
         nas = self.with_stale_third()
         self.wait(100.0)
-        self.assertEqual((self.told("cannot be replaced"), self.told("looking for")), (1, 1))
+        self.assertEqual((self.told("cannot repair it by itself"), self.told("looking for")), (1, 1))
         self.recover(nas)
         self.check_whole()
 
@@ -162,7 +162,7 @@ class LostTablesTests(ServeCase):
         for _ in range(1500):  # it also takes the ballast that the member gives back
             files.fill(0)
             self.wait(0.01)
-        self.assertEqual(self.told("the service goes on by itself"), 1)
+        self.assertEqual(self.told("dfs then goes on by itself"), 1)
         files.fill(files.capacity)
         self.wait()
         self.check_whole()
@@ -175,7 +175,7 @@ class LostTablesTests(ServeCase):
         self.damage()
         self.wait(200.0)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "the log does not reach back .* dfs serve --recover /mnt/1")
+        self.assertRegex(nas.told[-1], "log does not reach back .* `dfs serve --recover /mnt/1")
         self.assertEqual((self.told("does not reach back"), self.told("looking for")), (1, 1))
         files = nas.drives[ONE].files
         self.assertTrue(files.exists(f"{FOLDER}/tables/{DAMAGED}"))

@@ -75,7 +75,7 @@ class MetadataDiskTests(ServeCase):
         nas.leaves_out = True
         self.boot(nas, ONE, TWO)
         self.assertFalse(self.is_serving())
-        self.assertIn("with --metadata /mnt/2 again; or go on without it: dfs serve --recover /mnt/1", nas.told[-1])
+        self.assertRegex(nas.told[-1], "with `--metadata /mnt/2` added.* lost for good.*`dfs serve --recover /mnt/1`")
         self.recover(nas)
         self.assertIn("It has every change", "".join(nas.told))
         self.store()

@@ -65,4 +65,4 @@ class ReadOnlyTests(ServeCase):
         """A start without a majority advises it before --recover."""
         nas = self.machine(3)
         self.boot(nas, ONE)
-        self.assertRegex(nas.told[-1], "`dfs serve --read-only /mnt/1 .* dfs serve --recover /mnt/1")
+        self.assertRegex(nas.told[-1], "`dfs serve --read-only .* /mnt/1 .* `dfs serve --recover /mnt/1")

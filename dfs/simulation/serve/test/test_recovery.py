@@ -190,7 +190,7 @@ class RecoveryTests(ServeCase):
         self.boot(nas, ONE, TWO, THREE)
         self.wait()
         patch.restore()
-        self.assertIn("the metadata on /mnt/1, /mnt/2, /mnt/3 is still being opened", nas.told[-1])
+        self.assertIn("The metadata on /mnt/1, /mnt/2 and /mnt/3 is still being opened", nas.told[-1])
         self.assertNotIn("--recover", "".join(nas.told))
 
     def test_stale_disk_starts_alone(self):
@@ -285,7 +285,7 @@ class RecoveryTests(ServeCase):
         nas = self.recovered_on_the_third()
         self.boot(nas, ONE, TWO)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "they hold an old state. .*--read-only.* Mount /mnt/3;")
+        self.assertRegex(nas.told[-1], "hold an older state .* Bring back /mnt/3 on nasa.*--read-only.*--recover")
         self.finish()
         self.assertEqual(self.kept(nas), [])
 
@@ -460,7 +460,7 @@ class RecoveryTests(ServeCase):
         for server in slow:
             server.startService()
         self.wait()
-        self.assertIn("the tables of all members are damaged", nas.told[-1])
+        self.assertIn("Every copy of the metadata is damaged", nas.told[-1])
 
     def check_replay(self, *paths):
         nas = self.machine(len(paths))

@@ -1,0 +1,192 @@
+"""The problem of a `dfs serve` that serves nothing: its words and its advice, for each cause.  Pure.
+
+The log, `dfs status`, the console and the notices all show this one problem.  :mod:`dfs.serve.outage` finds the cause.
+
+A recovery may lose the latest changes.  So it is always the last step, and no step at all where waiting, free space or
+an upgrade ends the outage.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterable, Sequence
+
+from dfs.client.health import commands
+from dfs.client.health.advice import HANDS_OFF, bring_back, upgrade
+from dfs.client.health.answer import Advice, Problem, Tone
+from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
+from dfs.protocol.messages import OutageCause as Cause
+from dfs.protocol.messages import ProblemKind, ServeOutage
+
+NOT_SERVED = "No file can be read or stored."
+MAY_LOSE = "The latest renames, deletes and changes of users or settings may be lost."
+
+PASSING = frozenset((Cause.FAILOVER, Cause.OPENING, Cause.REPLACING_TABLES))
+"""The causes that end by themselves."""
+
+SYMPTOMS = frozenset((Cause.MISSING_MEMBERS, Cause.NO_ELECTION))
+"""What is said if no other cause is found.  A restart or an election looks the same for some seconds."""
+
+Words = tuple[str, list[Advice]]
+"""The summary and the steps."""
+
+
+def rank(outage: ServeOutage) -> int:
+    """The lower, the more the cause explains."""
+    return list(Cause).index(Cause(outage.cause))
+
+
+def most_telling(outages: Iterable[ServeOutage]) -> ServeOutage | None:
+    """Of those that several machines report, the first with the lowest rank."""
+    return min((outage for outage in outages if outage.cause in WORDS), key=rank, default=None)
+
+
+def problem_of(outage: ServeOutage, disks: Sequence[str] = ()) -> Problem:
+    """A cause that needs another step than the symptom is the problem's subject, so it gets a notice of its own.
+
+    :param disks: see Problem.
+    """
+    cause = Cause(outage.cause)
+    summary, steps = WORDS[cause](outage)
+    subject = "" if cause in PASSING | SYMPTOMS else cause.value
+    return Problem(ProblemKind.NO_LEADER, subject, Tone.MISSING, summary, NOT_SERVED, tuple(steps), tuple(disks))
+
+
+# ---- the steps that causes share
+
+
+def _notes(outage: ServeOutage) -> str:
+    return joined(*map(sentence_of, outage.notes))
+
+
+def _bring_back(outage: ServeOutage) -> list[Advice]:
+    return [bring_back(outage.missing, _notes(outage))] if outage.missing else []
+
+
+def _look(outage: ServeOutage) -> list[Advice]:
+    return [commands.read_only(outage.line, "To read the files meanwhile")] if outage.base else []
+
+
+def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) -> list[Advice]:
+    """Bring back what is missing, look, and only then recover.
+
+    :param otherwise: the purpose of the recovery if nothing is missing.
+    """
+    purpose = otherwise
+    if outage.missing:
+        is_one = len(outage.missing) == 1
+        purpose = f"Only if {listed(outage.missing)} {'is' if is_one else 'are'} lost for good"
+        reason = joined(reason, "A machine that is missing must stay switched off during the recovery.")
+    return [*_bring_back(outage), *_look(outage), commands.recover(outage.line, purpose, reason)]
+
+
+# ---- the causes
+
+
+def _full_disks(outage: ServeOutage) -> Words:
+    places = listed(outage.places)
+    summary = f"{places} {'is' if len(outage.places) == 1 else 'are'} so full that dfs cannot write its metadata."
+    reason = f"dfs then goes on by itself. {HANDS_OFF}"
+    return summary, [Advice(f"Remove files that other programs have stored on {places}.", reason)]
+
+
+def _too_old(outage: ServeOutage) -> Words:
+    machines = listed(outage.places)
+    return f"dfs is too old on {machines}, so the other machines refuse to work with it.", [upgrade(machines)]
+
+
+def _interrupted_recovery(outage: ServeOutage) -> Words:
+    summary = f"A recovery on {listed(outage.places)} was interrupted."
+    return summary, _last_resort(outage, "To finish the recovery")
+
+
+def _old_state(outage: ServeOutage) -> Words:
+    summary = (
+        f"The disks hold an older state than dfs has last served on {outage.line.machine}. "
+        "They were restored from a snapshot, or the disks with the newer state are missing."
+    )
+    reason = "Files and changes that are only in the newer state will be missing."
+    steps = _last_resort(outage, "If you have restored the disks on purpose, or the newer state is lost", reason)
+    if not outage.missing:
+        steps.insert(0, Advice("If you still have the disks with the newer state, mount those instead."))
+    return summary, steps
+
+
+def _forked(outage: ServeOutage) -> Words:
+    here = outage.line.machine
+    other = listed(outage.places)
+    summary = f"{here} and {other} were used separately, and {other} lacks changes that {here} has."
+    steps = [Advice(f"To keep the state of {other}, run `dfs status` there, and type the first command that it shows.")]
+    if outage.base:
+        reason = f"Files that only {other} has are added. Its renames, deletes, users and settings are lost."
+        steps += _look(outage)
+        steps.append(commands.recover(outage.line, f"To keep the state of {here} instead", reason, outage.base))
+    return summary, steps
+
+
+def _parted(outage: ServeOutage) -> Words:
+    summary = "Some disks were restored to an older state, so their metadata does not fit that of the other disks."
+    return summary, _last_resort(outage, "To go on from the newest metadata")
+
+
+def _damaged_tables(outage: ServeOutage) -> Words:
+    summary = joined("Every copy of the metadata is damaged, and dfs cannot repair it by itself.", _notes(outage))
+    restore = commands.recover(outage.line, "To restore the metadata from its backup", MAY_LOSE)
+    if outage.missing:
+        reason = "A sound copy or a backup of the metadata may be there."
+        return summary, [bring_back(outage.missing, reason), restore]
+    return summary, [restore]
+
+
+def _metadata_left_out(outage: ServeOutage) -> Words:
+    (path, *_) = outage.places
+    flag = shlex.join(["--metadata", path])
+    summary = f"`dfs serve` on {outage.line.machine} was started without `{flag}`, and needs the metadata there."
+    recover = commands.recover(outage.line, f"Only if {path} is lost for good", MAY_LOSE)
+    return summary, [Advice(f"Start `dfs serve` again with `{flag}` added."), *_look(outage), recover]
+
+
+def _failover(outage: ServeOutage) -> Words:
+    summary = f"The metadata server on {listed(outage.missing)} does not answer."
+    return summary, [Advice("Wait: dfs will soon go on with the other metadata server.", _notes(outage))]
+
+
+def _opening(outage: ServeOutage) -> Words:
+    summary = f"The metadata on {listed(outage.places)} is still being opened."
+    return summary, [Advice("Wait: after an upgrade that can take minutes.", "If it takes longer, a disk may hang.")]
+
+
+def _replacing_tables(outage: ServeOutage) -> Words:
+    return "The metadata is damaged, and dfs is repairing it.", [Advice("Wait: no change is lost by this repair.")]
+
+
+def _no_disk(outage: ServeOutage) -> Words:
+    summary = f"`dfs serve` on {outage.line.machine} is waiting for a disk of the cluster at {listed(outage.places)}."
+    return summary, [Advice("Mount the disks.", joined(_notes(outage), "dfs then starts by itself."))]
+
+
+def _missing_members(outage: ServeOutage) -> Words:
+    return too_few_answer(outage.answering, outage.members), _last_resort(outage, "To go on")
+
+
+def _no_election(outage: ServeOutage) -> Words:
+    summary = "All metadata servers answer, but they cannot work together."
+    return summary, [Advice("Check the firewall between the machines, and the disks' free space.", _notes(outage))]
+
+
+WORDS: dict[str, Callable[[ServeOutage], Words]] = {
+    Cause.FULL_DISKS: _full_disks,
+    Cause.TOO_OLD: _too_old,
+    Cause.INTERRUPTED_RECOVERY: _interrupted_recovery,
+    Cause.OLD_STATE: _old_state,
+    Cause.FORKED: _forked,
+    Cause.PARTED: _parted,
+    Cause.DAMAGED_TABLES: _damaged_tables,
+    Cause.METADATA_LEFT_OUT: _metadata_left_out,
+    Cause.FAILOVER: _failover,
+    Cause.OPENING: _opening,
+    Cause.REPLACING_TABLES: _replacing_tables,
+    Cause.NO_DISK: _no_disk,
+    Cause.MISSING_MEMBERS: _missing_members,
+    Cause.NO_ELECTION: _no_election,
+}

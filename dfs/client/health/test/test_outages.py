@@ -1,0 +1,55 @@
+"""The problem of a `dfs serve` that serves nothing."""
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.health.judge import judge, unreachable
+from dfs.client.health.outages import PASSING, problem_of
+from dfs.client.health.test.clusters import served
+from dfs.client.health.test.test_judge import NO_LEADER, alarms
+from dfs.protocol import messages as m
+from dfs.protocol.messages import table
+from dfs.protocol.test.samples import samples
+
+LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key", spare_port=9101)
+WITHOUT_RECOVERY = PASSING | {"full-disks", "too-old", "no-disk", "no-election"}
+
+
+def outage(cause):
+    return m.ServeOutage(cause, "a", LINE, ("/mnt/1",), ("/mnt/2 on nas",), (), "/mnt/1/metadata", 1, 3)
+
+
+class OutageTests(SynchronousTestCase):
+    def test_one_problem_everywhere(self):
+        """With some members and with none, the cause replaces its symptoms, in the words of the log."""
+        symptoms = alarms(("metadata-behind", "nasa-3.m1"), ("no-leader", "nasa-3.m1"))
+        for cause in m.OutageCause:
+            given = served(silent=[0, 1], alarms=symptoms, outages=(outage(cause),), **NO_LEADER)
+            for health in judge(given), unreachable(None, "no answer", outage(cause)):
+                self.assertEqual([each.message for each in health.problems], [problem_of(outage(cause)).message])
+
+    def test_recovery_comes_last(self):
+        """It is never the first step while something is missing, and none at all where another step ends the outage."""
+        for cause in m.OutageCause:
+            steps = problem_of(outage(cause)).advice
+            recoveries = [at for at, step in enumerate(steps) if "--recover" in step.sentence_for(())]
+            self.assertEqual(recoveries, [] if cause in WITHOUT_RECOVERY else [len(steps) - 1], cause)
+            self.assertNotIn(0, recoveries)
+
+    def test_complete_commands(self):
+        """They have all folders and the disk key of the machine, and a look has a port that is free."""
+        folders = "/mnt/1 '/mnt/my disk' --metadata /ssd --disk-key-file /etc/dfs.key"
+        _, look, recover = problem_of(outage("missing-members")).advice
+        self.assertEqual(look.lines(), [f"dfs serve --read-only --gateway 127.0.0.1:9101 --https off {folders}"])
+        self.assertEqual(recover.lines(["--dir", "/mnt/1"]), [f"dfs serve --recover {folders}"])
+
+    def test_several_machines(self):
+        """The cause that explains most is shown.  That of a newer release is passed over, and a leader ends all."""
+        reported = tuple(map(outage, ("novel", "missing-members", "full-disks")))
+        self.assertEqual(judge(served(silent=[0, 1], outages=reported, **NO_LEADER)).problems[0].subject, "full-disks")
+        self.assertEqual(judge(served(outages=reported)).problems, ())
+
+    def test_older_clients(self):
+        """They get the status without it."""
+        status = next(message for _, _, message in samples() if isinstance(message, m.Status))
+        self.assertEqual(table.for_level(evolve(status, outages=(outage("forked"),)), 7), status)

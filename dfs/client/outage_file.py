@@ -1,0 +1,74 @@
+"""How `dfs serve` tells its outage to its own machine while no member runs that could pass it on.  Everything blocks.
+
+The file lies beside the saved logins, and so on none of the disks.  It counts only while its writer holds a lock on
+it, so a `dfs serve` that was killed leaves nothing that misleads.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from contextlib import suppress
+from typing import BinaryIO
+
+from dfs.client import logins
+from dfs.codec.compile import Codec, Malformed
+from dfs.protocol.limits import MAX_BODY
+from dfs.protocol.messages import ServeOutage
+
+CODEC = Codec(ServeOutage, version=1)
+NO_CLUSTER = b""
+"""Stands for the id of the cluster while `dfs serve` has found no disk."""
+
+
+def _path(cluster: bytes) -> str:
+    settings = os.path.dirname(os.path.dirname(logins.path_of(cluster)))
+    return os.path.join(settings, "outages", cluster.hex() or "no-cluster")
+
+
+class OutageFile:
+    """The writer's side."""
+
+    def __init__(self) -> None:
+        self._locked: BinaryIO | None = None
+
+    def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
+        """Replace what was published.  None ends the outage."""
+        former = self._locked
+        self._locked = None
+        if outage is not None:
+            with suppress(OSError):  # the home folder cannot be written; the log has the same problem
+                self._locked = _write(_path(cluster), CODEC.encode(outage))
+        if former is not None:
+            former.close()
+
+
+def _write(path: str, content: bytes) -> BinaryIO:
+    """Returns the locked file.  Raises OSError."""
+    os.makedirs(os.path.dirname(path), exist_ok=True)
+    file = open(f"{path}.new", "ab", buffering=0)  # noqa: SIM115 - it stays open for its lock
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        file.truncate(0)
+        file.write(content)
+        os.replace(file.name, path)
+    except OSError:
+        file.close()
+        raise
+    return file
+
+
+def read(cluster: bytes) -> ServeOutage | None:
+    """What a `dfs serve` of this user on this machine says of the cluster now, or None."""
+    with suppress(OSError, Malformed), open(_path(cluster), "rb") as file:
+        if _is_locked(file):
+            return CODEC.decode(file.read(MAX_BODY))
+    return None
+
+
+def _is_locked(file: BinaryIO) -> bool:
+    try:
+        fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    return False

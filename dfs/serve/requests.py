@@ -1,0 +1,180 @@
+"""How a command reaches the `dfs serve` that runs on a disk: `dfs serve --recover`, and `dfs meta discard`.
+
+The command leaves a request in the disk's folder.  That process does the work, and leaves its answer there.  So whoever
+may write the disk may ask.  Each kind has a file of its own, because a running older release must not mistake it.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import time
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from dfs.client.concurrency import pause
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.timeout import deadline
+from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
+from dfs.serve.disk import IN_USE, Disk
+from dfs.serve.machine import Machine
+
+TIMEOUT = 60.0
+POLL = 0.1
+STOP = "stop the running `dfs serve`, then run this command again"
+RESTART = "restart `dfs serve`, then run this command again"
+AGAIN = "start `dfs serve`, then run this command again if it does not go on"
+
+Handler = Callable[[str], Awaitable[str]]
+"""Takes the path in a request, or "".  It returns the outcome, or raises CommandFailed."""
+
+
+# ---- the command's side
+
+
+async def _busy_disk(machine: Machine) -> Disk | None:
+    """One that another `dfs serve` has locked.  Raises CommandFailed."""
+    try:
+        await machine.saved()
+    except CommandFailed:
+        if busy := next((disk for disk in machine.disks if disk.failure == IN_USE), None):
+            return busy
+        raise
+    return None
+
+
+async def send_recover(machine: Machine, runtime: Runtime) -> str:
+    """Have the `dfs serve` that runs on these disks recover.  Returns its answer, or "" if none runs.
+
+    Raises CommandFailed."""
+    if not machine.in_use():
+        raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
+    if (busy := await _busy_disk(machine)) is None:
+        return ""
+
+    async def is_running() -> bool:
+        await machine.poll_once()
+        return await _busy_disk(machine) is not None
+
+    return await _send(Path(busy.path, RECOVER_FILE), machine.options.base, runtime, is_running, STOP)
+
+
+async def send_discard(folder: str, runtime: Runtime) -> str:
+    """Have the running `dfs serve` erase metadata that is set aside.  Returns its answer.  Raises CommandFailed."""
+    path = Path(os.path.realpath(folder))
+    if not (path.name.startswith(SET_ASIDE) and os.path.exists(path.parent / DISK_FILE) and os.path.isdir(path)):
+        hint = "run this on the disk's machine as the user of `dfs serve`, and name a folder that `dfs status` shows"
+        raise CommandFailed(f"{folder} is no metadata that dfs has set aside", hint, 3)
+
+    async def is_running() -> bool:
+        return _is_locked(path.parent)
+
+    if not await is_running():
+        hint = "start it, because only a running cluster can tell whether that metadata is still needed"
+        raise CommandFailed(f"no `dfs serve` runs on {path.parent}", hint, 5)
+    return await _send(path.parent / DISCARD_FILE, str(path), runtime, is_running, RESTART)
+
+
+def _is_locked(disk: Path) -> bool:
+    """Raises CommandFailed."""
+    try:
+        descriptor = os.open(disk, os.O_RDONLY | os.O_DIRECTORY)
+    except OSError as error:
+        raise CommandFailed(f"cannot use {disk}: {error.strerror}", "run this as the disks' owner") from error
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(descriptor)
+    return False
+
+
+async def _send(
+    asking: Path, argument: str, runtime: Runtime, is_running: Callable[[], Awaitable[bool]], if_silent: str
+) -> str:
+    """Returns the answer.  Raises CommandFailed.
+
+    :param if_silent: the hint for a `dfs serve` that does not take the request.
+    """
+    answer = _answer_to(asking)
+    end = runtime.reactor.seconds() + TIMEOUT
+    try:
+        answer.unlink(missing_ok=True)
+        _replace(asking, os.fsencode(argument))
+        while not answer.exists():
+            is_late = runtime.reactor.seconds() > end  # large tables take long
+            if not (asking.exists() or _draft(answer).exists() or answer.exists()):
+                raise CommandFailed("the running `dfs serve` could not write its answer", "see its log", 5)
+            if is_late and asking.exists():
+                raise CommandFailed("the running `dfs serve` does not answer", if_silent, 5)
+            if is_late and not await is_running():
+                raise CommandFailed("the running `dfs serve` has ended before it answered", AGAIN, 5)
+            await pause(runtime.reactor, POLL)
+        message, hint, exit_code = json.loads(answer.read_bytes())
+        answer.unlink()
+    except OSError as error:
+        hint = "run this as the disks' owner" if isinstance(error, PermissionError) else if_silent
+        raise CommandFailed(f"cannot use {error.filename or asking.parent}: {error.strerror}", hint) from error
+    finally:
+        with suppress(OSError):
+            asking.unlink()
+    if exit_code:
+        raise CommandFailed(message, hint, exit_code)
+    return str(message)
+
+
+# ---- the side of the running `dfs serve`
+
+
+async def answer(machine: Machine, runtime: Runtime, handlers: Mapping[str, Handler]) -> None:
+    """Do what commands have asked for.
+
+    :param handlers: by the name of the request's file.
+    """
+    for disk, _ in machine.in_use():
+        for name in disk.contents.requests if disk.contents else ():
+            with suppress(OSError, DeadlineExceeded):  # the command that asked says that it got no answer
+                await _answer(disk, Path(disk.path, name), handlers[name], runtime)
+
+
+async def _answer(disk: Disk, asking: Path, handler: Handler, runtime: Runtime) -> None:
+    argument = await deadline(disk.lane.run(_take, asking), TIMEOUT, runtime.reactor)
+    if argument is None:
+        return
+    try:
+        outcome = (await handler(argument), "", 0)
+    except CommandFailed as failure:
+        outcome = (failure.message, failure.hint, failure.exit_code)
+    await deadline(disk.lane.run(_replace, _answer_to(asking), json.dumps(outcome).encode()), TIMEOUT, runtime.reactor)
+
+
+def _take(asking: Path) -> str | None:
+    """What the request says, or None if nobody waits for it any more."""
+    age = time.time() - asking.stat().st_mtime
+    argument = os.fsdecode(asking.read_bytes())
+    if abs(age) >= TIMEOUT:
+        asking.unlink()
+        return None
+    asking.rename(_draft(_answer_to(asking)))  # it shows that an answer will come
+    return argument
+
+
+def _answer_to(asking: Path) -> Path:
+    return asking.with_suffix(".answer")
+
+
+def _draft(path: Path) -> Path:
+    return path.with_name(f"{path.name}.new")
+
+
+def _replace(path: Path, content: bytes) -> None:
+    try:
+        _draft(path).write_bytes(content)
+        _draft(path).rename(path)
+    finally:
+        _draft(path).unlink(missing_ok=True)
