@@ -1,8 +1,9 @@
 """The S3 API over dfs.client: the object ``k`` of the bucket ``b`` is the file ``b/k`` (doc/s3.md).
 
-api          the table of operations; authenticates a request and calls its operation
+operations   the table of operations, each with its handler and its action
+api          authenticates a request and calls its operation
 buckets, listing, objects, deletes, multipart, versions, locks, lifecycle, tags, cors, public, website, events
-             the operations
+             the handlers
 call         one authenticated request, as an operation sees it
 encryption   SSE-S3, while all disks are encrypted
 headers      which headers are refused, because no operation would obey them

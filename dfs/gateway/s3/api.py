@@ -1,8 +1,7 @@
-"""The table of operations, and the way of a request to its operation."""
+"""The way of a request to its operation: route, sender, rights, and the answer to an error."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 
@@ -12,129 +11,22 @@ from twisted.logger import Logger
 from dfs.client.admin.users import principal_of
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Request, Response
-from dfs.gateway.s3 import (
-    buckets,
-    cors,
-    deletes,
-    encryption,
-    events,
-    lifecycle,
-    listing,
-    locks,
-    multipart,
-    objects,
-    public,
-    tags,
-    versions,
-    website,
-)
+from dfs.gateway.s3 import cors, encryption, objects, versions, website
 from dfs.gateway.s3.auth import actions
 from dfs.gateway.s3.auth.authentication import sender_of
 from dfs.gateway.s3.auth.links import headers_in_query
 from dfs.gateway.s3.auth.signature import LINK_PARAMETERS
-from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.s3.forms.upload import read_form
 from dfs.gateway.s3.headers import check_headers
+from dfs.gateway.s3.operations import FORM, OPERATIONS, Check, Operation
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.protocol.messages.permits import ON_OBJECTS
-from dfs.protocol.messages.rights import STAT, Named, Tagged
+from dfs.protocol.messages.rights import STAT, Tagged
 from dfs.protocol.values import MAX_NAME
-
-Operation = Callable[[Call], Awaitable[Response]]
-
-FORM = "PostObject"  # its key and its signature are in its body, so the form gives the operation
-OPERATIONS: dict[str, tuple[str, Operation | None]] = {
-    "GET /": ("ListBuckets", buckets.list_buckets),
-    "PUT /bucket": ("CreateBucket", buckets.create_bucket),
-    "HEAD /bucket": ("HeadBucket", buckets.head_bucket),
-    "DELETE /bucket": ("DeleteBucket", buckets.delete_bucket),
-    "GET /bucket": ("ListObjects", listing.list_objects),
-    "GET /bucket?list-type": ("ListObjectsV2", listing.list_objects_v2),
-    "GET /bucket?versions": ("ListObjectVersions", listing.list_versions),
-    "GET /bucket?uploads": ("ListMultipartUploads", multipart.list_uploads),
-    "POST /bucket?delete": ("DeleteObjects", deletes.delete_objects),
-    "GET /bucket?lifecycle": ("GetBucketLifecycleConfiguration", lifecycle.get),
-    "PUT /bucket?lifecycle": ("PutBucketLifecycleConfiguration", lifecycle.put),
-    "DELETE /bucket?lifecycle": ("DeleteBucketLifecycle", lifecycle.delete),
-    "GET /bucket?cors": ("GetBucketCors", cors.get),
-    "PUT /bucket?cors": ("PutBucketCors", cors.put),
-    "DELETE /bucket?cors": ("DeleteBucketCors", cors.delete),
-    "GET /bucket?tagging": ("GetBucketTagging", tags.get),
-    "PUT /bucket?tagging": ("PutBucketTagging", tags.put),
-    "DELETE /bucket?tagging": ("DeleteBucketTagging", tags.delete),
-    "GET /bucket?acl": ("GetBucketAcl", public.get_acl),
-    "PUT /bucket?acl": ("PutBucketAcl", public.put_acl),
-    "GET /bucket?location": ("GetBucketLocation", buckets.get_location),
-    "GET /bucket?versioning": ("GetBucketVersioning", versions.get),
-    "PUT /bucket?versioning": ("PutBucketVersioning", versions.put),
-    "GET /bucket?requestPayment": (
-        "GetBucketRequestPayment",
-        fixed("RequestPaymentConfiguration", Payer="BucketOwner"),
-    ),
-    "GET /bucket?notification": ("GetBucketNotificationConfiguration", events.get),
-    "PUT /bucket?notification": ("PutBucketNotificationConfiguration", events.put),
-    "GET /bucket?events": ("ListenBucketNotification", events.listen),  # MinIO's, for `mc watch`
-    "GET /bucket?logging": ("GetBucketLogging", fixed("BucketLoggingStatus")),
-    "GET /bucket?website": ("GetBucketWebsite", website.get),
-    "PUT /bucket?website": ("PutBucketWebsite", website.put),
-    "DELETE /bucket?website": ("DeleteBucketWebsite", website.delete),
-    "GET /bucket?replication": ("GetBucketReplication", absent("ReplicationConfigurationNotFoundError", "replication")),
-    "GET /bucket?policy": ("GetBucketPolicy", public.get_policy),
-    "PUT /bucket?policy": ("PutBucketPolicy", public.put_policy),
-    "DELETE /bucket?policy": ("DeleteBucketPolicy", public.delete_policy),
-    "GET /bucket?policyStatus": ("GetBucketPolicyStatus", public.get_policy_status),
-    "GET /bucket?publicAccessBlock": ("GetPublicAccessBlock", public.get_block),
-    "PUT /bucket?publicAccessBlock": ("PutPublicAccessBlock", public.put_block),
-    "DELETE /bucket?publicAccessBlock": ("DeletePublicAccessBlock", public.delete_block),
-    "GET /bucket?ownershipControls": ("GetBucketOwnershipControls", public.get_ownership),
-    "PUT /bucket?ownershipControls": ("PutBucketOwnershipControls", public.put_ownership),
-    "DELETE /bucket?ownershipControls": ("DeleteBucketOwnershipControls", public.delete_ownership),
-    "GET /bucket?encryption": ("GetBucketEncryption", encryption.get),
-    "PUT /bucket?encryption": ("PutBucketEncryption", encryption.put),
-    "DELETE /bucket?encryption": ("DeleteBucketEncryption", encryption.delete),
-    "GET /bucket?object-lock": ("GetObjectLockConfiguration", locks.get_configuration),
-    "PUT /bucket?object-lock": ("PutObjectLockConfiguration", locks.put_configuration),
-    "POST /bucket": (FORM, None),
-    "PUT /bucket/key": ("PutObject", objects.put_object),
-    "PUT /bucket/key copy": ("CopyObject", objects.copy_object),
-    "GET /bucket/key": ("GetObject", objects.get_object),
-    "HEAD /bucket/key": ("HeadObject", objects.get_object),
-    "DELETE /bucket/key": ("DeleteObject", deletes.delete_object),
-    "GET /bucket/key?attributes": ("GetObjectAttributes", objects.get_attributes),
-    "GET /bucket/key?tagging": ("GetObjectTagging", tags.get),
-    "PUT /bucket/key?tagging": ("PutObjectTagging", tags.put),
-    "DELETE /bucket/key?tagging": ("DeleteObjectTagging", tags.delete),
-    "GET /bucket/key?acl": ("GetObjectAcl", public.get_acl),
-    "PUT /bucket/key?acl": ("PutObjectAcl", public.put_acl),
-    "GET /bucket/key?retention": ("GetObjectRetention", locks.get_retention),
-    "PUT /bucket/key?retention": ("PutObjectRetention", locks.put_retention),
-    "GET /bucket/key?legal-hold": ("GetObjectLegalHold", locks.get_legal_hold),
-    "PUT /bucket/key?legal-hold": ("PutObjectLegalHold", locks.put_legal_hold),
-    "POST /bucket/key?uploads": ("CreateMultipartUpload", multipart.create),
-    "PUT /bucket/key?uploadId": ("UploadPart", multipart.upload_part),
-    "PUT /bucket/key?uploadId copy": ("UploadPartCopy", multipart.copy_part),
-    "POST /bucket/key?uploadId": ("CompleteMultipartUpload", multipart.complete),
-    "DELETE /bucket/key?uploadId": ("AbortMultipartUpload", multipart.abort),
-    "GET /bucket/key?uploadId": ("ListParts", multipart.list_parts),
-}
-
-FOR_GUESTS = {
-    "HeadBucket", "GetBucketLocation", "ListObjects", "ListObjectsV2", "GetObject", "HeadObject", "GetObjectAttributes",
-    "PutObject", FORM, "CopyObject", "DeleteObject", "DeleteObjects", "CreateMultipartUpload", "UploadPart",
-    "UploadPartCopy", "CompleteMultipartUpload", "AbortMultipartUpload", "ListParts",
-}  # fmt: skip
-"""All that an unsigned request may ask for, if the bucket's rules allow it."""
-
-OF_VERSIONS = {
-    "GetObject", "HeadObject", "DeleteObject", "GetObjectAttributes", "GetObjectTagging", "PutObjectTagging",
-    "DeleteObjectTagging", "GetObjectAcl", "PutObjectAcl", "GetObjectRetention", "PutObjectRetention",
-    "GetObjectLegalHold", "PutObjectLegalHold",
-}  # fmt: skip
-"""The operations that take a versionId."""
 
 SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 OF_OBJECTS = {"attributes", "tagging", "acl", "retention", "legal-hold", "uploadId", "torrent", "annotation"}
@@ -221,19 +113,23 @@ class S3:
     async def _call(self, signed: Request, bucket: str, key: str) -> Response:
         services, request = self._services, _with_hoisted_headers(signed)
         route = route_of(request, bucket, key)
-        name, operation = OPERATIONS.get(route, ("Unknown", None))
+        operation = OPERATIONS.get(route)
+        name = operation.name if operation else "Unknown"
+        handler = operation.handler if operation else None
         request.exchange.operation = name
+
         if name == FORM:
             form = await read_form(services, request, bucket)
-            sender, request, key, operation = form.sender, form.request, form.key, form.store
+            sender, request, key, handler = form.sender, form.request, form.key, form.store
             _check_name(bucket, key)
         else:
             sender = await sender_of(services, signed, name, self.hosted_bucket(signed))
         if sender.is_guest:
-            await self._admit_guest(request, name, bucket)
+            await self._admit_guest(request, operation, bucket)
         else:
             request.share.trust()
-        if operation is None:
+
+        if operation is None or handler is None:
             hint = "; listen to one bucket at a time" if "events" in request.query and not bucket else ""
             raise S3Error("NotImplemented", f"dfs does not support {route}{hint}")
         if sender.signing_key:
@@ -241,16 +137,19 @@ class S3:
         encryption.check_consistent(request.headers, name)
         check_headers(request, "PutObject" if name == FORM else name)
         version_id = await versions.wanted_id(self._buckets, bucket, request.query.get("versionId"))
-        if version_id is not None and name not in OF_VERSIONS:
+        action = operation.action if version_id is None else operation.version_action
+        if action is None:
             raise S3Error("InvalidArgument", f"{name} does not take a versionId")
+
         key = await self._buckets.stored_key(bucket, key)
         fs = (await services.client()).acting_as(sender.access_key, facts_of(signed, sender.written))
         call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
-        if name in actions.OF_OPERATIONS and not sender.is_guest:
-            call = await _for_view(call, signed, name)
+        if operation.check is Check.GATEWAY and not sender.is_guest:
+            call = await _for_view(call, signed, name, action.value)
+
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
-            response = await operation(call)
+            response = await handler(call)
         except FileNotFound as error:
             raise await versions.not_found(call, error) from None
         except PermissionDenied:
@@ -260,9 +159,9 @@ class S3:
         response.headers |= encrypted
         return response
 
-    async def _admit_guest(self, request: Request, operation: str, bucket: str) -> None:
+    async def _admit_guest(self, request: Request, operation: Operation | None, bucket: str) -> None:
         """The cluster checks what guests may do.  This keeps from it what cannot be public at all."""
-        if operation not in FOR_GUESTS or request.query.get("versionId"):
+        if operation is None or not operation.is_for_guests or request.query.get("versionId"):
             raise _not_public()
         if any(name.startswith("response-") and value for name, value in request.query.items()):
             sentence = "the parameters response-... need a signed link; or store the header with the object"
@@ -273,10 +172,10 @@ class S3:
             raise _not_public()
 
 
-async def _for_view(call: Call, signed: Request, operation: str) -> Call:
+async def _for_view(call: Call, signed: Request, operation: str, action: int) -> Call:
     """Check an action that the cluster cannot tell from others.  Raises S3Error."""
-    user, action = await principal_of(call.fs.users), actions.action_of(operation, call.version_id is not None)
-    subject: Named = Tagged(call.name, ())
+    user = await principal_of(call.fs.users)
+    subject = Tagged(call.name, ())
     if user.uses_tags and call.key:
         with suppress(FileNotFound):
             subject = actions.tagged(await evolve(call, is_view_only=True).viewed_file())

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import dfs
 from dfs.client import s3_metadata as metadata
 from dfs.gateway.s3 import api, headers
+from dfs.gateway.s3.operations import OPERATIONS
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import Right, Rule
 
@@ -38,7 +39,7 @@ class ModelTests(SynchronousTestCase):
         known = {*WITHOUT_EFFECT, *map(str.lower, metadata.KEPT), "content-length"}
         overlooked = {
             name
-            for operation in {name for name, _ in api.OPERATIONS.values()} & set(model.operation_names)
+            for operation in {each.name for each in OPERATIONS.values()} & set(model.operation_names)
             for member in model.operation_model(operation).input_shape.members.values()
             if member.serialization.get("location") == "header"
             and (name := member.serialization["name"].lower()) not in known
@@ -54,7 +55,7 @@ class ModelTests(SynchronousTestCase):
         text = (doc / "s3.md").read_text() + (doc / "internals/gateway.md").read_text()
         rows = re.findall(r"^\| (works|refused) \| (.*?) \|", text, re.MULTILINE)
         told = sorted((name, outcome) for outcome, names in rows for name in names.split(", "))
-        ours = {name for name, _ in api.OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
+        ours = {each.name for each in OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
         ours |= {"GetBucketNotification", "PutBucketNotification"}
         self.assertEqual(
             told, [(name, "works" if name in ours else "refused") for name in sorted({*ours, *model.operation_names})]

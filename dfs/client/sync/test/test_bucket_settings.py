@@ -13,7 +13,7 @@ from dfs.client.sync.bucket_settings import SETTINGS, Fate, Stored
 from dfs.client.sync.importing import settings as readers
 from dfs.client.sync.mirror.settings import apply_settings
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
-from dfs.gateway.s3.api import OPERATIONS
+from dfs.gateway.s3.operations import OPERATIONS
 from dfs.metaserver.tables.records import RemovalRecord
 from dfs.protocol import messages as m
 from dfs.protocol.messages.public import PublicBlock

@@ -15,46 +15,6 @@ from dfs.protocol.messages.rights import Below, Listing, Named, Tagged, name_of
 from dfs.protocol.patterns import overlap
 from dfs.protocol.rights.judge import Principal
 
-OF_OPERATIONS = {
-    "GetObjectTagging": Action.GET_TAGS,
-    "PutObjectTagging": Action.PUT_TAGS,
-    "DeleteObjectTagging": Action.DELETE_TAGS,
-    "GetObjectRetention": Action.GET_RETENTION,
-    "GetObjectLegalHold": Action.GET_HOLD,
-    "GetObjectAttributes": Action.GET_ATTRIBUTES,
-    "GetObjectAcl": Action.GET_PUBLIC,
-    "PutObjectAcl": Action.PUT_PUBLIC,
-    "ListParts": Action.LIST_PARTS,
-    "GetBucketLifecycleConfiguration": Action.GET_LIFECYCLE,
-    "GetBucketVersioning": Action.GET_VERSIONING,
-    "GetObjectLockConfiguration": Action.GET_LOCKING,
-    "GetBucketPolicy": Action.GET_PUBLIC,
-    "GetBucketAcl": Action.GET_PUBLIC,
-    "PutBucketAcl": Action.PUT_PUBLIC,
-    "GetBucketPolicyStatus": Action.GET_PUBLIC_STATUS,
-    "GetPublicAccessBlock": Action.GET_PUBLIC,
-    "GetBucketOwnershipControls": Action.GET_PUBLIC,
-    "PutBucketOwnershipControls": Action.PUT_PUBLIC,
-    "DeleteBucketOwnershipControls": Action.PUT_PUBLIC,
-    "GetBucketLogging": Action.GET_PUBLIC,
-    "GetBucketWebsite": Action.GET_PUBLIC,
-    "PutBucketWebsite": Action.PUT_PUBLIC,
-    "DeleteBucketWebsite": Action.PUT_PUBLIC,
-    "GetBucketRequestPayment": Action.GET_PUBLIC,
-    "GetBucketNotificationConfiguration": Action.GET_NOTIFICATION,
-    "ListenBucketNotification": Action.LISTEN,
-    "GetBucketReplication": Action.GET_REPLICATION,
-    "GetBucketTagging": Action.GET_BUCKET_TAGS,
-    "PutBucketTagging": Action.PUT_BUCKET_TAGS,
-    "DeleteBucketTagging": Action.PUT_BUCKET_TAGS,
-    "GetBucketCors": Action.GET_CORS,
-    "PutBucketCors": Action.PUT_CORS,
-    "DeleteBucketCors": Action.DELETE_CORS,
-    "GetBucketEncryption": Action.GET_ENCRYPTION,
-    "DeleteBucketEncryption": Action.PUT_ENCRYPTION,
-}
-_OF_VERSIONS = OF_OPERATIONS | {"GetObjectAttributes": Action.GET_VERSION_ATTRIBUTES}
-
 
 def _has_rule(user: Principal, folder: str) -> bool:
     return any(overlap(rule.prefix, folder) for rule in user.user.rules)
@@ -72,10 +32,6 @@ def tagged(info: FileInfo) -> Tagged:
 def may_see_tags(user: Principal, file: Tagged) -> bool:
     """In a listing, a rule shows them only with the right to read."""
     return user.allows(Action.GET_TAGS.value, file) and (user.has_policies or user.allows(Action.GET.value, file))
-
-
-def action_of(operation: str, of_version: bool) -> int:
-    return (_OF_VERSIONS if of_version else OF_OPERATIONS)[operation].value
 
 
 def _may_listen_somewhere(user: Principal, folder: str) -> bool:
