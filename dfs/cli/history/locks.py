@@ -14,9 +14,11 @@ from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
 from dfs.cli.output import printable
+from dfs.client.admin.users import require_actions
 from dfs.client.api import Client
 from dfs.client.folders import under
 from dfs.client.history import milliseconds
+from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import Locking, top_folder
 from dfs.protocol.messages.history import Retention
 from dfs.protocol.values import Lock, LockMode
@@ -72,6 +74,7 @@ async def enable(client: Client, options: argparse.Namespace, runtime: Runtime) 
         consequences.append(f"nobody can remove a new version for {format_duration(options.length)}, not even an admin")
     if consequences:
         await confirm(options, runtime, ", and ".join(consequences))
+    await require_actions(client.users, m.Action.PUT_LOCKING, folder)
     await client.versions.enable(folder)
     await client.versions.set_locking(folder, locking)
     return _report_folder(options, folder, locking)

@@ -17,17 +17,17 @@ from attrs import evolve
 
 from dfs.client.admin.audit import audit_lines
 from dfs.client.context import Context
-from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, PreconditionFailed
+from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.client.iam.policies import exact_policy, policy_of
 from dfs.client.names import check_length, check_name
 from dfs.protocol import messages as m
-from dfs.protocol.messages import Right, Rule, User
+from dfs.protocol.messages import Action, Right, Rule, User
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import MAX_ATTACHED, ON_OBJECTS, actions_of, policy_of_key
 from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
-from dfs.protocol.rights.actions import action_names, one_action
+from dfs.protocol.rights.actions import action_name, action_names, one_action
 from dfs.protocol.rights.judge import Principal
 from dfs.protocol.rights.statements import show_statement
 from dfs.protocol.security import session_tokens
@@ -84,6 +84,17 @@ def _show_permit(permit: m.Permit) -> str:
 async def principal_of(users: Users) -> Principal:
     """The rights of a client, for a door that foresees the cluster's answer."""
     return Principal.of(await users.whoami())
+
+
+async def require_actions(users: Users, actions: Action, folder: str) -> None:
+    """Check each of these actions before a change of several steps, so that it is not refused half way.
+
+    Raises PermissionDenied."""
+    user = await principal_of(users)
+    for action in actions:
+        if not user.allows(action.value, folder):
+            message = f"permission denied: {user.name} may not use {action_name(action.value)} on {folder!r}"
+            raise PermissionDenied(message, "it needs the right manage, or a policy that allows it")
 
 
 def _rules(allow: Allow) -> tuple[Rule, ...]:

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from attrs import asdict, evolve
 
-from dfs.client.admin.users import parse_rule, principal_of, right_names
+from dfs.client.admin.users import parse_rule, principal_of, require_actions, right_names
 from dfs.client.cors import allowing, cors_of, origins_of
 from dfs.client.errors import PermissionDenied
 from dfs.client.event_rules import events_from_words, words_of
@@ -30,7 +30,7 @@ from dfs.client.history import milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
-from dfs.protocol.messages import ALL_BUCKETS, EventRule, Right, Rule, Usage
+from dfs.protocol.messages import ALL_BUCKETS, Action, EventRule, Right, Rule, Usage
 from dfs.protocol.messages.folders import ExpiryFilter, ExpiryRule, Locking, Schedule, top_folder
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
 from dfs.protocol.redundancy import (
@@ -242,6 +242,7 @@ async def set_locking(call: Call) -> Document | None:
         consequences.append(f"Nobody can remove a new version for {format_duration(length)}, not even an admin.")
     if consequences and not _is_confirmed(call):
         return {"ask": " ".join(consequences)}
+    await require_actions(call.fs.users, Action.PUT_LOCKING, folder)
     await call.fs.versions.enable(folder)
     await call.fs.versions.set_locking(folder, locking)
     return None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
-from dfs.client.admin.users import principal_of
+from dfs.client.admin.users import require_actions
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.client.s3_metadata import LOCATION, MAX_BUCKET_TAGS, with_tags
@@ -17,7 +17,7 @@ from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.public import canned_acl
 from dfs.protocol.errors import Forbidden, UploadGone
-from dfs.protocol.messages import Action, Right
+from dfs.protocol.messages import Action
 from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.values import Properties
 
@@ -63,8 +63,10 @@ async def create_bucket(call: Call) -> Response:
     if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", BUCKET_NAMES)
-        if (acl or is_locking) and not (await principal_of(call.fs.users)).may(Right.MANAGE, call.folder):
-            raise S3Error("AccessDenied", "a public bucket, or one with object lock, needs the right manage")
+        if acl:
+            await require_actions(call.fs.users, Action.PUT_PUBLIC, call.folder)
+        if is_locking:
+            await require_actions(call.fs.users, Action.PUT_VERSIONING | Action.PUT_LOCKING, call.folder)
         await call.buckets.mark(call.bucket, call.fs, properties)
         if acl:
             await call.fs.users.set_public_policy(call.folder, None, acl)

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from dfs.client.admin.users import principal_of
 from dfs.client.s3_metadata import KEPT, META, etag_of, properties_of, tags_of, to_headers
 from dfs.gateway.facts import facts_of
 from dfs.gateway.http import Response
@@ -142,7 +143,8 @@ async def list_versions(call: Call) -> Response:
         raise S3Error("InvalidArgument", "the version-id-marker is not one that a listing gave")
     bucket, encode = await call.buckets.find(call.bucket), encoder(call)
     elements: dict[str, Any] = {}
-    if not (bucket and bucket.settings.versioning):
+    is_plain = not (bucket and bucket.settings.versioning)
+    if is_plain and not (await principal_of(call.fs.users)).denials & Action.LIST_VERSIONS:  # the faster way
         with suppress(PermissionDenied):  # a policy may allow only the listing of versions
             (elements, last), last_id = await _page(call, marker, _version(0, True)), 0
             elements["Contents"] = element("Version", elements["Contents"])

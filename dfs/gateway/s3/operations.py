@@ -1,7 +1,7 @@
 """The table of S3's operations.  One row says all about one: its route, its handler, its action and who may ask.
 
 What a row leaves out is the strict choice: the gateway checks the action, guests are refused, and so is a versionId.
-dfs.test.test_denials denies the action of each row, and expects a refusal.
+dfs.test.denials denies the action of each row, and expects a refusal.
 """
 
 from __future__ import annotations

@@ -345,8 +345,34 @@ class ListenerTests(EventCase):
         self.put("own/a", "secret")
         self.assertEqual([self.heard(each) for each in sockets], [["own/a"], ["own/a"], []])
 
+    def user_with(self, name, *statements):
+        """The keys of a new user with a policy."""
+        self.do(self.fs.users.set_policy(name, policy(*statements).encode()))
+        login = self.do(self.fs.users.add(name, policies=[name]))
+        return login.access_key_id, login.secret_access_key
+
+    def test_without_listing(self):
+        """As at MinIO, the action of listening is enough.  A Deny of listing leaves the prefixes that it spares."""
+        worker = self.user_with("worker", statement("ListenBucketNotification", "box"))
+        elsewhere = {"StringNotLike": {"s3:prefix": "in/*"}}
+        denial = statement("ListBucket", "box", effect="Deny", Condition=elsewhere)
+        tenant = self.user_with("tenant", statement("*", "box", "box/in/*"), denial)
+        sockets = [self.listen(keys=keys) for keys in (worker, tenant)]
+        self.put("in/a", "secret")
+        self.assertEqual([self.heard(each) for each in sockets], [["in/a", "secret"], ["in/a"]])
+        self.assertEqual(outcome(self.boto(worker).list_objects_v2), "AccessDenied")
+        for user in "worker", "tenant":
+            self.assertTrue(self.do(self.fs.users.why("ListenBucketNotification", "box", user=user)).is_allowed)
+
+    def test_mirror_is_no_listener(self):
+        """Its user reads the feed of its bucket in spite of a Deny of listening."""
+        keys = self.user_with("copier", statement("*", "*"), statement("ListenBucketNotification", "*", effect="Deny"))
+        self.do(self.fs.mirrors.add("copy", "box/", user="copier"))
+        self.do(self.fs.acting_as(keys[0]).history.changes("box/"))
+        self.assertEqual(self.answer(self.listen(keys=keys)).status, 403)
+
     def test_refusals(self):
-        """A listener needs the right to list, an event that is sent, and a free place."""
+        """A listener needs the right to list or to listen, an event that is sent, and a free place."""
         self.patch(events, "MAX_LISTENERS", 1)
         refused = [self.listen(keys=self.user("ann", "box/:read")), self.listen("events=s3:ObjectAccessed:*")]
         self.listen()

@@ -11,6 +11,7 @@ from twisted.internet.address import IPv4Address
 from dfs.client.admin.users import SIGNING_KEY_LIFE, parse_policy
 from dfs.client.api import connect
 from dfs.client.errors import FileGone
+from dfs.client.s3_metadata import with_tags
 from dfs.gateway import refusals
 from dfs.gateway.minio.api import PREFIX
 from dfs.gateway.minio.sealing import Seal
@@ -26,6 +27,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.connection.connection import Connection
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
 from dfs.protocol.messages import table
+from dfs.protocol.values import Properties
 
 ANN, DENIED = ("ann", "ann-secret"), "AccessDenied"
 OFFICE = {"IpAddress": {"aws:SourceIp": "10.5.0.0/16"}}
@@ -188,6 +190,33 @@ class ConditionTests(RightsCase):
             for call in s3.get_object, s3.get_object_tagging:
                 self.assertEqual(outcome(call, Key="a", **version), code)
             self.assertEqual(outcome(s3.copy_object, Key="b", CopySource=BOX | {"Key": "a"} | version), code)
+
+    def test_tags_of_parts(self):
+        """A part has an id of its own and no tags.  Those of its object decide."""
+        upload = self.do(self.fs.multipart.begin("box/b", with_tags(Properties(), [("class", "secret")])))
+        parts = [self.do(self.fs.multipart.upload_part(upload, number, b"SECRET")) for number in (1, 2)]
+        self.do(self.fs.multipart.complete(upload, parts))
+        first = self.do(self.fs.stat(file_id=parts[0].version))
+        secret = {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}
+        self.ann(*USUAL, statement("GetObject", "box/*", effect="Deny", Condition=secret))
+        fs = self.direct(self.login)
+
+        async def read_first():
+            return await (await fs.reopen((first, 1, None, 0))).read()
+
+        for call in read_first(), *(fs.stat(file_id=part.version) for part in parts):
+            self.denied(call)
+        self.do(self.fs.set_properties("box/b", Properties()))
+        self.assertEqual(self.do(read_first()), b"SECRET")
+
+    def test_deny_of_a_setting(self):
+        """It leaves a user their buckets: they make, tag, rename, delete and restore them."""
+        self.ann(statement("*", "*"), statement("PutBucketPolicy", "*", effect="Deny"))
+        fs = self.direct(self.login)
+        self.do(fs.folders.make("one/", with_tags(Properties(), [("k", "v")])))
+        self.do(fs.folders.rename("one/", "two/"))
+        self.do(fs.restore(self.do(fs.delete("two/")).file_id, "two/"))
+        self.assertEqual(self.do(fs.folders.tags("two/")), {"k": "v"})
 
     def test_patterns_and_renames(self):
         """A folder moves only if every name in it may."""

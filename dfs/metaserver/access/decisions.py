@@ -15,7 +15,9 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.mirrors import MAX_MIRRORS, mirrored_prefix
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import (
+    FEED,
     GET,
+    LIST,
     PUT,
     Chunks,
     Former,
@@ -28,6 +30,7 @@ from dfs.protocol.messages.rights import (
     on_name,
 )
 from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.side_effects import SIDE_ACTIONS, actions_of_marker, side_effects, source_of
 from dfs.protocol.values import TAG, FileId, Properties, When
 
 CREATE_BUCKET, HISTORY = Action.CREATE_BUCKET.value, Action.HISTORY.value
@@ -75,6 +78,30 @@ async def decide(
     return Outcome(principal, needs, unknown, unmet[0] if unmet else None)
 
 
+async def denied_side_effect(services: Services, principal: Principal, request: object) -> NamedNeed | None:
+    """The first side effect of a request that a statement denies."""
+    if not principal.denials & SIDE_ACTIONS:
+        return None
+    effects = [(actions & principal.denials, subject) for actions, subject in side_effects(request)]
+    effects = [(actions, subject) for actions, subject in effects if actions]
+    if not effects:
+        return None
+    return await services.database.read(_first_denied, principal, effects, source_of(request))
+
+
+def _first_denied(
+    store: IKeyValueStore, principal: Principal, effects: list[Need], source: str | Former | int | None
+) -> NamedNeed | None:
+    needs, _ = resolve(store, principal, effects, is_direct=False)
+    for actions, subject in needs:
+        assert isinstance(subject, str | Tagged)
+        if source is not None:
+            actions &= actions_of_marker(_properties(store, source) or Properties())
+        if principal.forbids(actions, subject):
+            return actions, subject
+    return None
+
+
 def _is_cut(principal: Principal, need: NamedNeed) -> bool:
     actions, subject = need
     return isinstance(subject, Listing) and not principal.listing(actions & LISTINGS, subject).has(subject.prefix)
@@ -82,6 +109,8 @@ def _is_cut(principal: Principal, need: NamedNeed) -> bool:
 
 def _must_look(principal: Principal, asked: list[Need]) -> bool:
     if principal.uses_tags or (principal.denials & CREATE_BUCKET and any(actions == PUT for actions, _ in asked)):
+        return True
+    if principal.denials & Action.LISTEN.value and any(actions == FEED for actions, _ in asked):
         return True
     return any(
         isinstance(subject, int | Chunks) or (actions & PAST and not principal.allows(*_named(actions, subject)))
@@ -111,6 +140,8 @@ def resolve(
         elif principal.uses_tags and isinstance(subject, str | Former) and actions & ON_OBJECTS:
             subject = _with_tags(store, name_of(subject), subject.when if isinstance(subject, Former) else None)
         actions, named = _named(actions, subject)
+        if actions == FEED and principal.denials & Action.LISTEN.value and _runs_mirror(store, principal, named):
+            actions = LIST  # a mirror follows the feed, and is no listener
         if not (actions in _OF_MIRRORS and _has_past(store, principal, named)):
             found.append((actions, named))
         if actions == PUT and principal.denials & CREATE_BUCKET and (folder := top_folder(name_of(named))):
@@ -119,27 +150,42 @@ def resolve(
     return found, unknown
 
 
-def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: int, is_direct: bool) -> Tagged | None:
-    """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
-    no right to read it, except to the version that a reader opened before an append.  A file of the past is unknown to
-    whoever may not read the past, unless a gateway goes on with a download."""
+def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: int, is_direct: bool) -> Named | None:
+    """The name and the tags by which an id is judged, or None if it has none for this principal.
+
+    A file of the past is unknown to whoever may not read the past, unless a gateway goes on with a download."""
     if (record := schema.FILES.get(store, file_id) or queries.upload(store, file_id)) is None:
         return None
-    if not isinstance(record, FileRecord):
+    if isinstance(record, FileRecord) and record.state is FileState.CONTENT and actions & GET:
+        return _by_content(store, record.name, file_id, actions)
+    if not isinstance(record, FileRecord) or record.state is FileState.CONTENT:
         return _with_tags(store, record.name, None) if principal.uses_tags else Tagged(record.name, ())
+
     file = _tagged(record.name, record.properties)
     if actions != GET or record.state is FileState.LIVE:
         return file
-    if record.state is FileState.CONTENT:
-        return file if _begins_with(store, record.name, file_id) else None
     is_hidden = is_direct and record.past.holder is not Holder.VERSION and principal.allows(GET, file)
     return None if is_hidden and not _has_past(store, principal, file) else file
 
 
+def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) -> Named | None:
+    """Judge content, such as a part of an object, by the file that shows it.  Its own tags mean nothing.
+
+    Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives no
+    right to read it, except to the version that a reader opened before an append.  Other content can only be looked
+    up, with tags that are not known."""
+    file = schema.FILES.get(store, queries.named(store, name) or 0)
+    if file is not None and file.extents and file.size and queries.extent(store, file.extents, 0).content == content:
+        return _tagged(name, file.properties)
+    return None if actions == GET else name
+
+
 def _has_past(store: IKeyValueStore, principal: Principal, subject: Named) -> bool:
     """The rounds of a mirror read past moments, so its user may read the past of its folder."""
-    if principal.allows(HISTORY, subject):
-        return True
+    return principal.allows(HISTORY, subject) or _runs_mirror(store, principal, subject)
+
+
+def _runs_mirror(store: IKeyValueStore, principal: Principal, subject: Named) -> bool:
     mirrors = (mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS))
     return any(
         each.user == principal.name and name_of(subject).startswith(mirrored_prefix(each.folder)) for each in mirrors
@@ -152,17 +198,19 @@ def _tagged(name: str, properties: Properties | None) -> Tagged:
 
 
 def _with_tags(store: IKeyValueStore, name: str, when: When | None) -> Tagged:
+    return _tagged(name, _properties(store, name if when is None else Former(name, when)))
+
+
+def _properties(store: IKeyValueStore, file: str | Former | int) -> Properties | None:
+    """Those of a file, or None if there is no such file."""
+    if isinstance(file, int):
+        record = schema.FILES.get(store, file)
+        return record.properties if record else None
+    when = file.when if isinstance(file, Former) else None
     try:
-        return _tagged(name, history.get_file(store, GetFile(name, None, True, when)).properties)
+        return history.get_file(store, GetFile(name_of(file), None, True, when)).properties
     except (FileNotFound, HistoryGone):
-        return Tagged(name, ())
-
-
-def _begins_with(store: IKeyValueStore, name: str, content: int) -> bool:
-    file = schema.FILES.get(store, queries.named(store, name) or 0)
-    if file is None or not (file.extents and file.size):
-        return False
-    return queries.extent(store, file.extents, 0).content == content
+        return None
 
 
 def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:

@@ -20,7 +20,7 @@ from twisted.internet.defer import CancelledError
 from dfs.codec.record import record
 from dfs.metaserver.access import own_keys, public
 from dfs.metaserver.access.audit import AuditLog, Denial, Line, describe, describe_temporary
-from dfs.metaserver.access.decisions import NamedNeed, decide
+from dfs.metaserver.access.decisions import NamedNeed, decide, denied_side_effect
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys, check_reach
 from dfs.metaserver.access.user_keys import UserKeys
@@ -184,9 +184,9 @@ class Guard:
         _check_rank(NOBODY if user is UNSIGNED and not is_public else user, row.rank)
         user, asked = user.in_request(caller.facts, self._services.wall_ms()), list(row.needs(request))
         outcome = await decide(self._services, user, asked, caller.facts, caller.gateway is None, is_public)
-        if outcome.lacking is not None:
+        if lacking := outcome.lacking or await denied_side_effect(self._services, user, request):
             named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
-            raise _refusal(outcome.principal, outcome.lacking, named)
+            raise _refusal(outcome.principal, lacking, named)
         return outcome.principal, _without(request, outcome.unknown) if outcome.unknown else request
 
     def _about_own_keys(self, caller: Caller, request: object) -> object | None:

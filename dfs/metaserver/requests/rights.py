@@ -12,7 +12,7 @@ from dfs.protocol.errors import FileNotFound, PermissionDenied
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
-from dfs.protocol.messages.rights import ANY, Below, Listing, Need, every
+from dfs.protocol.messages.rights import ANY, FEED, Below, Listing, Need, every
 from dfs.protocol.rights.judge import Principal
 
 
@@ -35,6 +35,8 @@ class RightsRequests:
         asked: list[Need] = every(actions, request.name)
         if actions & LISTINGS or not asked:
             asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]
+        elif actions == m.Action.LISTEN:
+            asked = [(FEED, Listing(request.name))]
         principal = principal.in_request(request.facts, services.wall_ms())
         outcome = await decide(services, principal, asked, request.facts, is_direct=False, is_public=True)
         need = outcome.lacking or (outcome.needs or [(actions, request.name)])[0]

@@ -75,7 +75,7 @@ class Action(enum.IntFlag):
     GET_VERSION_ATTRIBUTES = 1 << 40
     STAT = 1 << 41  # a file's size and properties.  Any right has it, but of S3's actions only GetObject
     PUT_NOTIFICATION = 1 << 42
-    LISTEN = 1 << 43  # beside LIST
+    LISTEN = 1 << 43  # read the feed, which LIST allows too
     HISTORY = 1 << 44  # beside GET: read the trash, the window and snapshots
     RESTORE = 1 << 45  # beside PUT
     STAT_PAST = 1 << 46  # beside STAT

@@ -21,11 +21,20 @@ from dfs.protocol.values import TAG, FileSpec, When
 GET, PUT, LIST, DELETE = Action.GET.value, Action.PUT.value, Action.LIST.value, Action.DELETE.value
 ANY = GET | PUT | LIST | DELETE
 STAT = GET | Action.STAT.value
+FEED = LIST | Action.LISTEN.value  # a Deny of either holds
 ONLY_ADMIN = 0  # no statement gives it
 
 _ON_MARKERS = {PUT: Action.CREATE_BUCKET.value, DELETE: Action.DELETE_BUCKET.value}
 _CORS = "dfs.s3.cors"
-_OF_PROPERTIES = {TAG: Action.PUT_BUCKET_TAGS, _CORS: Action.PUT_CORS, "dfs.s3.encryption": Action.PUT_ENCRYPTION}
+ACTIONS_OF_SETTINGS = {
+    TAG: Action.PUT_BUCKET_TAGS,
+    _CORS: Action.PUT_CORS,
+    "dfs.s3.encryption": Action.PUT_ENCRYPTION,
+    "dfs.s3.ownership": Action.PUT_PUBLIC,
+    "dfs.s3.website-index": Action.PUT_PUBLIC,
+    "dfs.s3.website-error": Action.PUT_PUBLIC,
+}
+"""The action that sets a property of a bucket, by its key."""
 
 
 class Rank(enum.Enum):
@@ -186,7 +195,7 @@ def to_erase(subject: str | int, bypass: bool = False) -> list[Need]:
 def to_lock(request: m.SetLock) -> list[Need]:
     hold = {None: 0, True: Action.SET_HOLD, False: Action.SET_HOLD | Action.PUT_HOLD}[request.legal_hold]
     retention = Action.PUT_RETENTION * (request.retention is not None or request.legal_hold is None)
-    return every(hold | retention | Action.BYPASS * request.bypass, _version(request.name, request.version_id))
+    return every(hold | retention | Action.BYPASS * request.bypass, version_of(request.name, request.version_id))
 
 
 def to_describe(request: m.SetProperties) -> Iterator[Need]:
@@ -194,7 +203,7 @@ def to_describe(request: m.SetProperties) -> Iterator[Need]:
     if request.name == top_folder(request.name):
         yield from every(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
         return
-    changed, file = _changed(request), _version(request.name, request.version_id)
+    changed, file = changed_keys(request), version_of(request.name, request.version_id)
     if changed - {TAG}:
         yield PUT, file
     if TAG in changed or not changed:
@@ -203,16 +212,23 @@ def to_describe(request: m.SetProperties) -> Iterator[Need]:
 
 
 def to_describe_folder(request: m.SetFolderProperties) -> Iterator[Need]:
-    yield sum(_OF_PROPERTIES.values()) | Action.DELETE_CORS.value, request.folder
-    of_keys = _OF_PROPERTIES if request.properties.get(_CORS) else _OF_PROPERTIES | {_CORS: Action.DELETE_CORS}
-    yield from ((of_keys.get(key, Action.CREATE_BUCKET).value, request.folder) for key in sorted(_changed(request)))
+    """Who may create a bucket may set its website, as the right to write always could."""
+    yield sum({*ACTIONS_OF_SETTINGS.values(), Action.DELETE_CORS}), request.folder
+    for key in sorted(changed_keys(request)):
+        action = ACTIONS_OF_SETTINGS.get(key, Action.CREATE_BUCKET)
+        if key == _CORS and not request.properties.get(_CORS):
+            action = Action.DELETE_CORS
+        elif action is Action.PUT_PUBLIC:
+            action |= Action.CREATE_BUCKET
+        yield action.value, request.folder
 
 
-def _version(name: str, version_id: int | None) -> Subject:
+def version_of(name: str, version_id: int | None) -> str | Former:
+    """A version of a name, or with None its present file."""
     return name if version_id is None else Former(name, When(version_id=version_id))
 
 
-def _changed(request: m.SetProperties | m.SetFolderProperties) -> set[str]:
+def changed_keys(request: m.SetProperties | m.SetFolderProperties) -> set[str]:
     """The keys whose values may change, with TAG for any tag and "" for what has no key."""
     new, former = request.properties, request.former
     if former is None:

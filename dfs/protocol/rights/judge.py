@@ -7,7 +7,8 @@ bucket gives, as at MinIO.
 A condition whose value is not known fails in an Allow and holds in a Deny.
 
 A listing is decided once, on its bucket, with its prefix and delimiter.  If it is not allowed and not denied either, it
-is cut down to the names that allowed listings would show.
+is cut down to the names that allowed listings would show.  A reader of the feed gives no prefix, so that is cut down
+even if it is denied.
 
 The guard of a metadata server decides by this.  The doors ask it too, to foresee that answer.
 """
@@ -31,6 +32,7 @@ from dfs.protocol.rights.statements import listed_prefixes, of_policy, of_rules,
 
 MAX_SETTLED = 16  # outcomes of its conditions that a principal remembers
 _LIST = Action.LIST.value
+_LISTEN = Action.LISTEN.value
 _USUAL = (Action.GET | Action.PUT | Action.DELETE).value  # who has these has the past too
 _CUT_DOWN = "no statement allows this listing, so it shows only the names that allowed ones would"
 _NO_TAGS: Values = {}
@@ -213,7 +215,7 @@ class Principal:
         """Whether one of these actions is allowed."""
         if self.admin:
             return True
-        if listings := actions & LISTINGS:
+        if listings := actions & (LISTINGS | _LISTEN if isinstance(subject, Listing) else LISTINGS):
             prefix = name_of(subject)
             visible = self.listing(listings, subject if isinstance(subject, Listing) else Listing(prefix))
             is_part = isinstance(subject, Listing | Below)
@@ -244,6 +246,14 @@ class Principal:
         """Whether a statement denies one of these actions on a name."""
         return any(layer.judge(name, _Scope.ITSELF, values)[1] & actions for layer in self.layers)
 
+    def forbids(self, actions: int, subject: str | Tagged) -> bool:
+        """Whether a statement denies one of these actions on a file with these tags, or on a bucket by its marker."""
+        name = name_of(subject)
+        values = _tag_values(subject) if isinstance(subject, Tagged) else _UNKNOWN_TAGS
+        if name == top_folder(name):
+            return self.denies(actions & ~ON_OBJECTS, name)
+        return self.denies(actions & ON_OBJECTS, name, values)
+
     def _held(self, name: str, scope: _Scope, values: Values, with_public: bool = True) -> int:
         judged = [layer.judge(name, scope, values) for layer in self.layers]
         held, denied = ALL_ACTIONS, 0
@@ -267,7 +277,7 @@ class Principal:
             return Visible()
         if folder := top_folder(asked.prefix):
             is_denied = self.denials & actions and self.denies(actions, folder, _listing_values(asked))
-            return Visible((), ()) if is_denied else self._in_folder(actions, asked)
+            return Visible((), ()) if is_denied and not actions & _LISTEN else self._in_folder(actions, asked)
         if actions not in self._across:
             self._across[actions] = self._across_folders(actions)
         return self._across[actions]

@@ -11,7 +11,7 @@ from dfs.client.s3_metadata import properties_of, tags_of
 from dfs.protocol.messages import Action, FileInfo
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ON_OBJECTS
-from dfs.protocol.messages.rights import Below, Listing, Named, Tagged, name_of
+from dfs.protocol.messages.rights import FEED, Below, Listing, Named, Tagged, name_of
 from dfs.protocol.patterns import overlap
 from dfs.protocol.rights.judge import Principal
 
@@ -34,17 +34,18 @@ def may_see_tags(user: Principal, file: Tagged) -> bool:
     return user.allows(Action.GET_TAGS.value, file) and (user.has_policies or user.allows(Action.GET.value, file))
 
 
-def _may_listen_somewhere(user: Principal, folder: str) -> bool:
-    """Listening comes with listing, also with that of one prefix.  The cluster leaves out the other names."""
+def _may_listen(user: Principal, folder: str) -> bool:
+    """Whether the user may hear of some names of a bucket.  The cluster leaves out the others."""
     action = Action.LISTEN.value
-    return user.allows(action, Below(folder)) or user.listing(action, Listing(folder)).has_some(folder)
+    is_allowed = user.allows(action, Below(folder)) or user.allows(action, Listing(folder))
+    return is_allowed and user.allows(FEED, Listing(folder))
 
 
 def may_view(user: Principal, action: int, subject: Named) -> bool:
     """A rule in the bucket lets the user on to the cluster's own check, and so does having no policy."""
     folder = top_folder(name_of(subject))
-    if action == Action.LISTEN and _may_listen_somewhere(user, folder):
-        return not user.denies(action, folder)
+    if action == Action.LISTEN and user.has_policies:
+        return _may_listen(user, folder)
     if user.allows(action, subject) or (not action & ON_OBJECTS and user.allows(action, folder)):
         return not user.denies(action & ~ON_OBJECTS, folder)
     return _has_rule(user, folder) or not user.has_policies
