@@ -4,6 +4,7 @@ import json
 from datetime import UTC, datetime, timedelta
 from hashlib import pbkdf2_hmac
 from ipaddress import ip_network
+from types import SimpleNamespace
 
 from attrs import evolve
 from twisted.internet.address import IPv4Address
@@ -25,7 +26,7 @@ from dfs.metaserver.access.audit import COUNTING
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
 from dfs.protocol.connection.connection import Connection
-from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, Unavailable
+from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.protocol.messages import table
 from dfs.protocol.values import Properties
 
@@ -238,6 +239,24 @@ class ConditionTests(RightsCase):
         self.assertEqual(self.do(self.users.public()), [m.Rule("box/", m.Right.READ)])
         self.assertRaises(BadRequest, self.do, self.users.set_public("box/more/", m.Right.LIST))
         self.do(self.users.set_public("box/", 0))
+        self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
+
+    def test_older_client_makes_private(self):
+        """A client of 0.4.0 sees no statements.  It can remove them, and is told why it cannot add a prefix."""
+        given = statement("GetObject", "box/*.jpg", Principal="*")
+        self.s3.put_bucket_policy(**BOX, Policy=policy(given))
+        handle = self.cluster.leader().program._service._handlers[m.SetPublic]
+        session = self.do(self.fs.cluster_time_ms()).to_bytes(8) + bytes(8)
+
+        def change(number, level, *rules, former=()):
+            request = m.SetPublic(m.Operation(session, number, 0), "box/", m.PublicPolicy(rules), 0, former)
+            self.do(handle(SimpleNamespace(level=level), request, None))
+
+        prefix = m.Rule("box/more/", m.Right.READ)
+        self.assertRaises(PreconditionFailed, change, 1, 7)
+        self.assertRaises(PreconditionFailed, change, 2, 6, former=(prefix,))
+        self.assertRaises(BadRequest, change, 3, 6, prefix)
+        change(4, 6)
         self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
 
     def test_statements_stay_in_their_bucket(self):

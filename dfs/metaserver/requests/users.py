@@ -17,7 +17,7 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import import_notes
+from dfs.metaserver.tables import folders, import_notes
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.tables.visible import within
@@ -30,6 +30,7 @@ from dfs.protocol.rights.judge import Principal
 from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security.logins import FIRST_USER_KEY, access_key_id, check_chosen, signing_key
 
+STATEMENTS_LEVEL = 7  # the feature level that knows statements, and the public access block
 SIGNING_DAYS = range(-7, 2)
 """From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
 
@@ -134,14 +135,24 @@ class UserRequests:
         return await self._database.propose(request, m.Done)
 
     async def change(
-        self,
-        request: m.ChangeUser | m.RevokeKeys | m.Protect | m.SetPublic | m.ChangeTerms | m.ChangeKey | m.SetNamedPolicy,
+        self, request: m.ChangeUser | m.RevokeKeys | m.Protect | m.ChangeTerms | m.ChangeKey | m.SetNamedPolicy
     ) -> m.Done:
         """The request is the command."""
         self._leading()
         _check_statements(request)
         if isinstance(request, m.ChangeKey):
             request = evolve(request, settings=self._with_statements(request.settings, request.former))
+        return await self._database.propose(request, m.Done)
+
+    async def set_public(self, peer: PeerInfo, request: m.SetPublic) -> m.Done:
+        """An older client sees neither statements nor a block, so its ``former`` is compared with what it can see."""
+        self._leading()
+        _check_statements(request)
+        if request.former is not None and peer.level < STATEMENTS_LEVEL:
+            present = (await self._database.read(folders.get_folder, request.folder)).settings.public
+            seen = m.Public(m.PublicPolicy(present.policy.rules), present.acl)
+            if request.former == seen.rules(request.folder):
+                request = evolve(request, former=present.rules(request.folder))
         return await self._database.propose(request, m.Done)
 
     async def list_public(self, request: m.ListPublic, user: Principal) -> m.PublicPage:
