@@ -131,7 +131,7 @@ class Actor:
                 await client.membership.promote(action.member)
             case Remove():
                 await client.membership.remove(action.member)
-                self._log(f"the metadata member on {disk_of(action.member)} is no longer needed")
+                self._log(f"the metadata server on {self._machine.path_of(disk_of(action.member))} is no longer needed")
             case plan.TransferLead():
                 self._metadata.note_request_to_lead()
                 await client.membership.transfer(action.member)
@@ -174,7 +174,7 @@ class Actor:
             self.scheme = wanted
 
         if present is not None and self.scheme != present:
-            self._log(f"files now get {self.scheme} instead of {present}, those that are stored too")
+            self._log(f"files now get {self.scheme} instead of {present}; stored files are converted")
 
     async def _set_most_that_fits(self, wanted: Scheme, present: Scheme, client: Client) -> Scheme:
         """Set ``wanted`` if the leader finds room for it, or else fewer copies that are still more than now.  Returns
@@ -187,7 +187,7 @@ class Actor:
 
         if self._too_large != wanted:
             self._too_large = wanted
-            self._log(f"files keep {present}, because the disks have too little room for {wanted}; add a disk")
+            self._log(f"files keep {present}, because the disks have too little free space for {wanted}; add a disk")
         return present
 
     async def _rebalance(self, nodes: Collection[NodeInfo], client: Client) -> None:

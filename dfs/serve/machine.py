@@ -242,6 +242,10 @@ class Machine:
         lane = self._runtime.threads.lane(f"disk {path}")
         return lane.run(look, self._system, path, self._runtime, self.options.disk_keys)
 
+    def path_of(self, name: str) -> str:
+        """What the owner calls a disk: its mount point if it is of this machine, and else its name."""
+        return self.config.disks[name].path if name in self.config.disks else name
+
     def is_local(self, member: str) -> bool:
         return disk_of(member) in self.config.disks
 
@@ -418,7 +422,8 @@ class Machine:
     def follow(self, epoch: int, members: Mapping[str, str]) -> None:
         """Go over to another branch.  Our members of other branches stop.  Their folders stay as they are until this
         one has a leader, because they may be all that is left."""
-        self._log(f"the cluster goes on with other metadata members, {', '.join(members)}; this machine follows them")
+        disks = ", ".join(self.path_of(disk_of(member)) for member in members)
+        self._log(f"the cluster goes on with the metadata on {disks}; this machine follows it")
         self.branch_changes += 1
         self.change_branch(epoch, members)
         self.update_config(members=self.with_local_addresses(members))
@@ -510,7 +515,7 @@ class Machine:
         if record.has_chunks and disk.path == self.options.metadata:
             self._log(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
         elif not record.has_chunks and disk.path != self.options.metadata:
-            self._log(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
+            self._log(f"{disk.path} is a metadata disk and gets no file data: name it with --metadata")
         if seen.file_system.is_unsafe:
             self._log(f"{disk.path} {unsafe_folders.message(seen.path, seen.file_system, is_in_use=True)}")
         elif seen.file_system.risk is not None:

@@ -82,7 +82,7 @@ async def make(
     if not (bases.current or any(record.has_chunks for _, record in disks)):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current:
-        log("no metadata member has survived on these disks; looking for a backup on the chunk servers")
+        log("no metadata has survived on these disks; looking for its backup among the stored data")
     roomy = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
     preferred = [each for each in roomy if each[0] is with_log or each[0].path in first]
     disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
@@ -140,14 +140,14 @@ async def replay(
     if not (disk.is_present and disk.contents and disk.contents.folder):
         raise CommandFailed(f"{disk.path} has gone just now")
     if disk.contents.is_full:
-        raise CommandFailed(f"{disk.path} is too full for new ones")
+        raise CommandFailed(f"{disk.path} is too full for a repaired copy of the metadata")
     cluster = restore.Cluster(machine.key, (*cluster_of(machine).chunk_servers, *elsewhere))
     await restore.replay(runtime, cluster, _member_folder(machine, disk), log)
     return f"{_replayed(disk)} Check that disk."
 
 
 def _replayed(disk: Disk) -> str:
-    return f"the tables on {disk.path} are made anew from their backup and the log. No change is missing."
+    return f"the metadata on {disk.path} is made anew from its backup and the log. No change is missing."
 
 
 async def _saved(machine: Machine, disk: Disk) -> None:

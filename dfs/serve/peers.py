@@ -194,7 +194,7 @@ class Peers:
         """Nothing is kept of a connection."""
 
     def _refuse(self, *_: object) -> NoReturn:
-        raise BadRequest(f"port {PEER_PORT} serves only `dfs serve --peers`", "name the port of a metadata member")
+        raise BadRequest(f"port {PEER_PORT} serves only `dfs serve --peers`", "name the port of a metadata server")
 
     disconnected = connected
     put_opened = get_opened = message_received = _refuse

@@ -268,7 +268,7 @@ class ReadOnlyCluster:
         try:
             await self._runtime.threads.run(copy_member, disk, scratch, target, name, lambda: bool(self._signals))
         except DiskFull as error:
-            message = f"there is no room for a copy of the metadata in {target}"
+            message = f"there is no space for a copy of the metadata in {target}"
             raise CommandFailed(message, "set TMPDIR to a folder with more") from error
         except (RaftError, DiskError) as error:
             return str(error)

@@ -87,8 +87,8 @@ async def _views_unless_served(
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
 
     views = [view for view in views if epoch_of(view.term) == epoch]
-    if leader := _serving_leader(views):
-        raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
+    if _serving_leader(views):
+        raise CommandFailed("the cluster needs no recovery: it is running", NOT_NEEDED, 2)
     return views
 
 
@@ -113,7 +113,7 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
         with suppress(DeadlineExceeded):  # a disk that hangs is lost
             if (await deadline(machine.look_at(path), HANGS_AFTER, runtime.reactor)).has_metadata:
                 hint = f"add `--metadata {shlex.quote(path)}`; to go on without it, unmount or rename it first"
-                raise CommandFailed(f"{path} has a metadata member too", hint, 2)
+                raise CommandFailed(f"{path} has metadata too", hint, 2)
 
 
 # ---- the newest base
@@ -190,8 +190,8 @@ def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[
         if each.has_tables and len(there := _there(machine, each, current, others)) >= configuration.quorum:
             count = f"{len(there)} of {len(configuration.voters)}"
             folder = shlex.quote(f"{each.disk.path}/{METADATA}")
-            hint = f"{NOT_NEEDED}, or if they never elect a leader, add `--from {folder}`"
-            raise CommandFailed(f"the cluster needs no recovery: {count} members are there", hint, 2)
+            hint = f"{NOT_NEEDED}, or if nothing is served after some minutes, add `--from {folder}`"
+            raise CommandFailed(f"the cluster needs no recovery: {count} metadata servers are there", hint, 2)
 
 
 def _without_parted(current: list[Survivor], others: list[Status], reports: list[LineageReport]) -> list[Status]:
@@ -206,7 +206,7 @@ def _without_parted(current: list[Survivor], others: list[Status], reports: list
 
 
 def _knows_more(view: Status) -> CommandFailed:
-    return CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
+    return CommandFailed(f"the disk {disk_of(view.node)} has newer metadata", "run this command on its machine", 2)
 
 
 def _base_of(survivor: Survivor, served: Lineage, is_forked: bool) -> Base:
@@ -249,12 +249,12 @@ def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str,
     """Raises CommandFailed if a member may be left somewhere."""
     answering = [disk_of(view.node) for view in others if view.applied]
     may_open = {path: error for path, error in errors.items() if not isinstance(error, NotFound | StorageCorrupt)}
-    reasons = [f"run this on the machine of {name}, whose member answers" for name in answering]
+    reasons = [f"run this on the machine of {name}, whose metadata server answers" for name in answering]
     reasons += survivors.unusable(may_open)
     if doubts := new_member.doubts(machine):
         reasons += [*doubts, "to restore a backup instead, stop `dfs serve` and run this without those folders"]
     if reasons:
-        raise CommandFailed("no metadata member has survived on these disks", "; ".join(reasons), 3)
+        raise CommandFailed("no metadata has survived on these disks", "; ".join(reasons), 3)
 
 
 # ---- members that lack only their tables
@@ -277,7 +277,7 @@ async def replay_by_itself(
     async with survivors.members_stopped(servers, runtime):
         found, _ = await survivors.find(machine, runtime)
         for each in _replayable(machine, *_without_stale_tables(machine, found, others)):
-            log("no metadata member has sound tables; looking for their backup on the chunk servers")
+            log("every copy of the metadata is damaged; looking for its backup among the stored data")
             try:
                 return await new_member.replay(machine, runtime, log, each.disk, elsewhere)
             except CommandFailed as failure:

@@ -222,13 +222,13 @@ async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: C
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
         if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MOST_REPLAYS:
-            raise CommandFailed(f"they were made anew {MOST_REPLAYS} times in a week, so the disk or the memory fails")
+            raise CommandFailed(f"the damage came {MOST_REPLAYS} times in a week, so the disk or the memory fails")
         await lists.reach(cluster.chunk_servers, (), may_find_none=False)
         search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
         folder, _, wall_ms = await _load_newest(search, Bases(), cluster, target, log)
         if not await target.lane.run(_replay, folder, target, runtime.wall_time()):
-            outrun = f"the log does not reach back to their backup of {_when(wall_ms)}"
-            raise CommandFailed(outrun if wall_ms else "no backup of them can be read")
+            outrun = f"the log of changes does not reach back to the backup of {_when(wall_ms)}"
+            raise CommandFailed(outrun if wall_ms else "no backup of the metadata can be read")
     except (CommandFailed, DFSError, DiskError, StoreError, RaftError) as error:
         await lists.close()
         with suppress(DiskError):  # the first error says more, and the next try removes the draft
@@ -469,7 +469,7 @@ def _origin(progress: Progress) -> str:
     trash = "What is in the trash now stays until `dfs trash empty`, with the files that newer ones have replaced."
     if progress.path:
         without = f", without that on {', '.join(progress.lost)}" * bool(progress.lost)
-        wrote = f" This member last wrote at {_when(progress.wall_ms)}." * bool(progress.wall_ms)
+        wrote = f" dfs last wrote there at {_when(progress.wall_ms)}." * bool(progress.wall_ms)
         rest = f"Later files are added from the disks in use. {later}"
         if progress.has_every_change:
             rest = "It has every change, unless the cluster has gone on without this disk since then."

@@ -84,7 +84,7 @@ def _inspect(folder: Folder) -> tuple[LogEnd, MemberLineage | None, bool]:
 
 
 def unusable(errors: Mapping[str, Exception]) -> list[str]:
-    return [f"the member on {path} is unusable: {error}" for path, error in errors.items()]
+    return [f"the metadata on {path} cannot be used: {error}" for path, error in errors.items()]
 
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
@@ -95,8 +95,8 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
     async with members_stopped(servers, runtime):
         survivors, errors = await find(machine, runtime, only=member)
         if not (survivors and survivors[0].has_tables) or epoch != machine.config.epoch:
-            trouble = "lacks its tables" if survivors and not survivors[0].has_tables else "has changed meanwhile"
-            raise CommandFailed("; ".join(unusable(errors)) or f"the disk of {member} {trouble}")
+            trouble = "has damaged metadata" if survivors and not survivors[0].has_tables else "has changed meanwhile"
+            raise CommandFailed("; ".join(unusable(errors)) or f"{machine.path_of(disk_of(member))} {trouble}")
         await _decide(machine, survivors[0], runtime)
     return (
         f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "

@@ -35,78 +35,88 @@ MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
 GROWTH = "#/growth"
-COUNTS_AGAIN = "What it holds counts again as soon as it is back."
+COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
-WAIT = Advice("Wait: it heals by itself.")
-FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
+FIND_UNREADABLE = Advice(
+    "See which files are affected.", "Do not erase any disk that is missing or has failed.", (("dfs", "fsck"),)
+)
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
     "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
 )
-WAIT_FOR_CONVERSION = Advice("Wait: files are being given the redundancy of their folders.")
+WAIT = Advice("Wait: it heals by itself.", is_wait=True)
+WAIT_FOR_CONVERSION = Advice("Wait: files are being converted to the redundancy of their buckets.", is_wait=True)
 FIND_SINGLE_COPIES = Advice(
-    "See which folders have one copy.",
+    "See which buckets have one copy.",
     "A file that was stored with `--replication 1`, or that a recovery has added with one copy, keeps its one copy "
     "until it is stored again.",
     (("dfs", "redundancy"),),
 )
-SEE_CONVERSION = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
-BACK_UP = Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),))
+SEE_CONVERSION = Advice("See why the files cannot be converted.", commands=(("dfs", "redundancy"),))
+BACK_UP = Advice("Make a backup now, to see why it fails.", commands=(("dfs", "meta", "backup"),))
 BACK_UP_EARLY = Advice(
-    "The next backup waits, because the last one took long. Make one now.", commands=(("dfs", "meta", "backup"),)
+    "The next backup waits, because the last one took long. Start it now.", commands=(("dfs", "meta", "backup"),)
 )
 END_READ_ONLY = Advice("To change files, use the cluster itself: `dfs serve` without --read-only.")
-NAME_MORE_DISKS = Advice("See which files are affected, and name more of the disks.", commands=(("dfs", "fsck"),))
+NAME_MORE_DISKS = Advice(
+    "See which files are affected, and start `dfs serve --read-only` with more disks.", commands=(("dfs", "fsck"),)
+)
 ADD_DISK = {
     "": "Start `dfs serve` again, with the folder of the new disk as well.",
     CONTAINER: "Add it to `volumes` and to `command` of the container, and type `docker compose up -d`.",
     POD: "Raise `replicas` with `helm upgrade --reuse-values`.",
 }
-CHECK_DISK = Advice("Check the disk, or replace it.")
+CHECK_DISK = Advice("Check the disk and its cable (see `dmesg`), or replace the disk.")
 CURES = {
-    ProblemKind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
+    ProblemKind.MIRROR: Advice("See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),)),
     ProblemKind.EVENTS_LATE: Advice(
-        "See why the target does not take them.",
-        "They wait for up to seven days, or 200,000 changes of a bucket.",
+        "See why the receiver does not take the events.",
+        "Events wait for up to seven days, or 200,000 changes of a bucket.",
         (("dfs", "notify", "list"),),
     ),
-    ProblemKind.EVENTS_LOST: Advice("Let the receiver look at the whole bucket once.", "This is shown for a day."),
+    ProblemKind.EVENTS_LOST: Advice(
+        "Have the receiving program list the whole bucket once, to catch up.", "This problem is shown for a day."
+    ),
     ProblemKind.PROVIDER: Advice(
-        "Check the provider. If its addresses have changed, run `dfs sso add` again.",
-        "Keys, and those who are signed in, are not affected.",
+        "Check the sign-in provider. If its addresses have changed, run `dfs sso add` again.",
+        "Access keys still work, and so do the sessions of people who are signed in.",
     ),
     ProblemKind.UNKNOWN_PROXY: Advice(
-        "Name only a proxy of your own: it may speak for any address.",
-        "Until then its clients have no address in the audit log, and a policy by address or by HTTPS refuses them.",
+        "Add that flag only if the proxy is yours: dfs then believes the client addresses that it reports.",
+        "Until then, the audit log has no address for its clients, and a policy by address or by HTTPS refuses them.",
     ),
     ProblemKind.UPLOADS_WAIT: Advice(
         "Free space on the gateway's disks if they are full, or else raise DFS_GATEWAY_MEMORY.",
-        "This is shown for a minute after the last long wait.",
+        "This problem is shown for a minute after the last long wait.",
     ),
-    ProblemKind.CLOCK: Advice("Set that machine's clock.", "If it is right now, this notice ends within a day."),
+    ProblemKind.CLOCK: Advice(
+        "Set the clock of that machine.", "If the clock is already right, this problem ends within a day."
+    ),
     ProblemKind.CLONE: Advice(
-        "Stop one of the two, and keep its disk.", "This notice ends when the chunk server that stays is started again."
+        "The disk was cloned. Stop dfs on one of the two copies, but do not erase that copy.",
+        "This problem ends when you restart dfs on the other copy.",
     ),
-    ProblemKind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
+    ProblemKind.UNUSED_FOLDER: Advice("Fix that folder, or start `dfs serve` without it."),
     ProblemKind.EXPOSED_FOLDER: Advice(
-        "Until then, remove no bucket in MinIO.", "If MinIO is gone for good, delete its folder .minio.sys instead."
+        "Until the folder is moved, remove no bucket in MinIO.",
+        "If MinIO is gone for good, delete its folder .minio.sys instead.",
     ),
     ProblemKind.MEMORY: Advice(
         "Give dfs more memory, or lower DFS_GATEWAY_MEMORY. Then restart `dfs serve`.",
-        "Each million copies and shards takes about 20 MiB. A killed server starts again, and is shown for a day.",
+        "Each million copies and shards takes about 20 MiB. If a server was killed, this is shown for a day.",
     ),
     ProblemKind.HALF_MOVED: Advice(
-        "Keep its applications stopped. If `dfs import --move` is not running, type it again.",
+        "Keep the bucket's applications stopped. If `dfs import --move` is not running, type it again.",
         "Each object is in dfs or in MinIO, but neither has all.",
     ),
 }
 START_SERVE = "start `dfs serve` if it is stopped, or read its log (for a service, see `systemctl status dfs`)"
-HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
+HANDS_OFF = "Never remove the files of dfs itself, such as the folders `chunks` and `metadata`."
 ERASED = {
     Remedy.EMPTY_TRASH: "the files in the trash",
     Remedy.END_UPLOADS: "all files in the trash and the unfinished uploads",
-    Remedy.DROP_HISTORY: "the deleted files, the snapshots and the past of {folder}",
-    Remedy.DROP_VERSIONS: "the deleted files, the older versions, the snapshots and the past of {folder}",
+    Remedy.DROP_HISTORY: "the deleted files, the snapshots and the history of {folder}",
+    Remedy.DROP_VERSIONS: "the deleted files, the older versions, the snapshots and the history of {folder}",
 }
 
 
@@ -114,9 +124,13 @@ def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
     return tuple(dict.fromkeys(lines))[:MAX_COMMANDS]
 
 
+def wait(why: str, reason: str = "") -> Advice:
+    return Advice(f"Wait: {why}.", reason, is_wait=True)
+
+
 def needs_owner(problem: Problem) -> bool:
     """Whether waiting is not enough."""
-    return [each.text for each in problem.advice] != [WAIT.text]
+    return [each.is_wait for each in problem.advice] != [True]
 
 
 def is_mended_with(problem: Problem, others: Iterable[Problem]) -> bool:
@@ -143,8 +157,8 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
         servers = {each.server for each in space.filled}
         filled = [disk for disk in layout.disks if disk.name in servers]
         if any(disk.path.endswith(f"/{BESIDE_MINIO}") for disk in filled):
-            text = "If MinIO holds the space, `dfs import --move` frees it."
-            return Advice(text, "Do not delete its objects by hand: an import may follow that."), add
+            text = "If MinIO's objects take the space, `dfs import --move` frees it."
+            return Advice(text, "Do not delete them in MinIO: an import may then delete them in dfs too."), add
         what = f"what other programs have stored on {_disks_named(filled, layout)}."
         if space.other > sum(disk.used for disk in filled):
             return Advice(f"Move or remove {what}", joined(HANDS_OFF, holders)), add_disk(layout, "Or add a disk.")
@@ -158,11 +172,11 @@ def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
         text = "Restore what you need now. To keep more, raise or unset DFS_TRASH_FILES on all machines, and restart."
         return (Advice(text),)
     if cause is TrashCause.TABLES:
-        text = "Restore what you need now. To keep more, make room on the disks that hold the metadata."
-        return (Advice(text, "Tables in semidbm need another DFS_STORE instead."),)
+        text = "Restore what you need now. To keep more, free space on the disks that hold the metadata."
+        return (Advice(text, "With DFS_STORE=semidbm the limit is memory, so choose another store instead."),)
     if any(disk.is_nearly_full and disk.is_working for disk in facts.layout.disks):
         return make_room(facts)
-    return (Advice("Check whether you miss a file.", "The disks have room again. This is shown for a day at most."),)
+    return (Advice("Check whether you miss a file.", "The disks have free space again. This ends within a day."),)
 
 
 def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
@@ -182,8 +196,8 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     which = disk.hardware and f"The disk is: {disk.hardware}."
     keep, cause = KEEP_OLD_DISK if is_needed else "", disk.reason and f"The system says: {disk.reason}."
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
-        text = "Look at `dmesg`. Replace the disk only when no file would be lost with it."
-        reason = "It can still be read, and what it holds is copied to other disks that have room."
+        text = "Look at `dmesg`. Before you replace the disk, check that no file would be lost with it."
+        reason = "The disk can still be read, and its data is being copied to other disks that have free space."
         return Advice(text, joined(which, cause, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
     if layout.platform(disk.host) == POD:
         text = f"If the volume is lost, delete its claim and the pod {layout.machine_name(disk.host)}."
@@ -214,18 +228,18 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
     if disk.condition is not DiskState.READ_ONLY or disk.is_lost:
         return []
     if layout.starter is not Starter.SERVE:
-        return [Advice(f"If that counts no lost file, stop {disk.name}, repair or replace its disk, and start it.")]
+        return [Advice(f"If no file would be lost, stop {disk.name}, repair or replace its disk, and start it.")]
     if layout.platform(disk.host) == POD:
-        return [Advice(f"If that counts no lost file, delete its claim and the pod {layout.machine_name(disk.host)}.")]
+        return [Advice(f"If no file would be lost, delete its claim and the pod {layout.machine_name(disk.host)}.")]
     how = f" with `{shlex.join(['umount', '-l', disk.path])}`" if disk.path else ""
     then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
     if layout.platform(disk.host):
         how, then = " on the host", "Stop the container first. Repair or replace the disk, and start the container."
-    return [Advice(f"If that counts no lost file, unmount the disk{how}.", then)]
+    return [Advice(f"If no file would be lost, unmount the disk{how}.", then)]
 
 
 def place_pieces(layout: Layout) -> Advice:
-    return add_disk(layout, f"Add a {layout.noun}.", "Each piece needs one of its own with room.")
+    return add_disk(layout, f"Add a {layout.noun}.", "Each copy or shard of a file must be on a different one.")
 
 
 def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> Advice:
@@ -236,7 +250,7 @@ def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> 
     if can_read is False:
         how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
         how = ADD_DISK[CONTAINER] if layout.platform() == CONTAINER else how
-        return Advice("Keep the old disk, and bring it back.", joined("Files that need it cannot heal.", how))
+        return Advice("Keep the old disk, and bring it back.", joined("Some files cannot be repaired without it.", how))
     todo = place_pieces(layout) if is_stuck else WAIT
     return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
@@ -373,7 +387,7 @@ def free_members(full: Sequence[Member], layout: Layout) -> Advice:
     """Members that wait for space come back by themselves, so no recovery is offered."""
     places = listed([layout.member_name(member) for member in full])
     reason = f"Remove what other programs have stored there. {HANDS_OFF}"
-    return Advice(f"Make room on the disk{'s' * (len(full) > 1)} of {places}.", reason)
+    return Advice(f"Free space on the disk{'s' * (len(full) > 1)} of {places}.", reason)
 
 
 def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
@@ -387,18 +401,18 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
     names = tuple(disk.name for disk in disks)
     removals = _commands(("dfs", "node", "remove", name) for name in names)
     lines = (("dfs", "retire", *names),) if layout.starter is Starter.SERVE else removals
-    return [Advice("Or go on without it.", "The other disks hold all that it held.", lines)]
+    return [Advice(f"Or go on without {layout.phrase(disks)}.", "The other disks have all the data now.", lines)]
 
 
 def upgrade(where: str) -> Advice:
     """For servers that are refused as too old."""
-    why = "Stop all old servers before you start one. Keep the disks as they are: they count again then."
+    why = "Stop all old servers before you start one. Keep the disks as they are: dfs then uses them again."
     return Advice(f"Upgrade dfs on {where}, and restart it.", why)
 
 
 def announce_maintenance(disks: Sequence[Disk]) -> Advice:
     lines = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
-    return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", lines)
+    return Advice("Wait, or announce maintenance.", "During maintenance dfs makes no new copies.", lines)
 
 
 def regain_quorum(layout: Layout) -> Advice:
@@ -415,7 +429,7 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
     if layout.starter is not Starter.SERVE or not is_read_only or sum(disk.is_working for disk in layout.disks) != 1:
         return []
     text = f"Or go on with one copy, once {layout.phrase(others)} {'is' if len(others) == 1 else 'are'} unmounted."
-    return [Advice(text, "See below when that is safe. It does not work if DFS_WRITE_QUORUM asks for more.")]
+    return [Advice(text, "The disk's own problem says when that is safe. DFS_WRITE_QUORUM must not ask for more.")]
 
 
 # ---- alarms that no other problem explains
@@ -427,7 +441,7 @@ def leave_unsafe_folder(subject: str, layout: Layout) -> list[Advice]:
     if disk is None:
         return [Advice("Start `dfs serve` again, with another folder for --metadata.")]
     if disk.is_leaving:
-        return [Advice("Wait: its files are being moved to the other disks.")]
+        return [wait("its files are being moved to the other disks")]
 
     add = add_disk(layout, "Add the new folders, and keep this one for now.")
     retire = ("dfs", "retire", disk.name)
@@ -450,7 +464,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
         stray, own = layout.machine_name(subject), layout.machine_name(host_of(address))
         text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
-        reason = "Its new files are kept, and `dfs status` then says how to add them."
+        reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
         return [Advice(text, reason), Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")]
     if kind is ProblemKind.METADATA_SET_ASIDE:
         host, _, path = subject.partition(":/")
@@ -459,24 +473,24 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),
-            Advice("Or end the drain.", commands=(("dfs", "node", "undrain", subject),)),
+            Advice(f"Or keep the {layout.noun} in the cluster.", commands=(("dfs", "node", "undrain", subject),)),
         ]
     if kind is ProblemKind.UNSAFE_FOLDER:
         return leave_unsafe_folder(subject, layout)
     if kind is ProblemKind.REPLACED_FOLDER:
         mount = "If the old disk is not mounted, mount it"
         mount += "." if is_served else ", and start its server again."
-        return [Advice(mount), Advice("If it is lost, forget it.", commands=(("dfs", "node", "remove", subject),))]
+        return [Advice(mount), Advice("If it is lost, remove it.", commands=(("dfs", "node", "remove", subject),))]
     if kind is ProblemKind.UNKNOWN_REPLICAS:
-        reason = "Files that were deleted may be among them. Delete again what you do not want."
-        rebuild = Advice("Add the files that they belong to.", reason, (("dfs", "rebuild"),))
+        reason = "Files that you had deleted may come back too. Delete again what you do not want."
+        rebuild = Advice("Add the files that this data belongs to.", reason, (("dfs", "rebuild"),))
         if not any(disk.name == subject and disk.is_leaving for disk in layout.disks):
             return [rebuild]
         remove = ("dfs", "retire") if is_served else ("dfs", "node", "remove")
-        waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds them."
-        return [rebuild, Advice("Or give them up.", waits, ((*remove, subject, "--discard-unknown"),))]
+        waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds this data."
+        return [rebuild, Advice("Or give this data up.", waits, ((*remove, subject, "--discard-unknown"),))]
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
-        how = "`dfs serve` replaces the member itself" if is_served else "replace the member (doc/by-hand.md)"
+        how = "`dfs serve` moves the metadata by itself" if is_served else "replace the server (doc/by-hand.md)"
         return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]
     return [CURES[kind]] if kind in CURES else []
 
@@ -499,7 +513,7 @@ def precautions(facts: Facts) -> list[Advice]:
     layout, todo = facts.layout, []
     if len(layout.drives) == 1:
         if any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it does not tell the folder's role
-            reason = "The folder that is not used will do once it is mended, unless it is that of --metadata."
+            reason = "Fix the folder that is not used. Unless it is that of --metadata, it is that second disk."
             todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH))
         else:
             todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))

@@ -32,12 +32,14 @@ class Advice:
 
     :ivar commands: the words of each line to type.
     :ivar link: the page of the console that helps with it.
+    :ivar is_wait: the step is to do nothing.
     """
 
     text: str
     reason: str = ""
     commands: tuple[tuple[str, ...], ...] = ()
     link: str = ""
+    is_wait: bool = False
 
     def lines(self, cluster: Sequence[str] = ()) -> list[str]:
         """The commands, quoted for a shell.

@@ -6,6 +6,7 @@ A *disk* here is the folder of one chunk server.  Several of them may lie on one
 from __future__ import annotations
 
 import enum
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
@@ -21,6 +22,8 @@ from dfs.runtime.container import POD
 from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, machine_of
 
 MAX_NAMED = 3  # in one sentence
+
+_NAME_OR_COMMAND = re.compile(r"`[^`]*`|(?<![\w./-])[a-z0-9-]+(\.m\d+)?(?![\w/-])")
 
 Drive = tuple[str, str]
 """The host, and what tells its drives apart."""
@@ -275,6 +278,14 @@ class Layout:
         if is_metadata_disk(member.disk):
             return f"{f'{member.path} on' if member.path else 'the SSD of'} {self.machine_name(member.host)}"
         return member.name if disk is None else self.disk_name(disk)
+
+    def in_owners_words(self, message: str) -> str:
+        """A server's message, with mount points for the names that `dfs serve` has given.  Commands stay."""
+        if self.starter is not Starter.SERVE:
+            return message
+        names = {disk.name: self.disk_name(disk) for disk in self.disks}
+        names |= {each.name: f"the metadata server on {self.member_name(each)}" for each in self.members if each.path}
+        return _NAME_OR_COMMAND.sub(lambda found: names.get(found[0], found[0]), message)
 
     def names(self, disks: Collection[Disk]) -> list[str]:
         """All disks of a machine are called by the name of the machine, if there are several machines."""

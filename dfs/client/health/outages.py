@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 
 from dfs.client.health import commands
-from dfs.client.health.advice import HANDS_OFF, bring_back, upgrade
+from dfs.client.health.advice import HANDS_OFF, bring_back, upgrade, wait
 from dfs.client.health.answer import Advice, Problem, Tone
 from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
@@ -148,16 +148,16 @@ def _metadata_left_out(outage: ServeOutage) -> Words:
 
 def _failover(outage: ServeOutage) -> Words:
     summary = f"The metadata server on {listed(outage.missing)} does not answer."
-    return summary, [Advice("Wait: dfs will soon go on with the other metadata server.", _notes(outage))]
+    return summary, [wait("dfs will soon go on with the other metadata server", _notes(outage))]
 
 
 def _opening(outage: ServeOutage) -> Words:
     summary = f"The metadata on {listed(outage.places)} is still being opened."
-    return summary, [Advice("Wait: after an upgrade that can take minutes.", "If it takes longer, a disk may hang.")]
+    return summary, [wait("after an upgrade this can take minutes", "If it takes longer, a disk may hang.")]
 
 
 def _replacing_tables(outage: ServeOutage) -> Words:
-    return "The metadata is damaged, and dfs is repairing it.", [Advice("Wait: no change is lost by this repair.")]
+    return "The metadata is damaged, and dfs is repairing it.", [wait("this repair loses no change")]
 
 
 def _no_disk(outage: ServeOutage) -> Words:

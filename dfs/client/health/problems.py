@@ -29,7 +29,7 @@ from dfs.runtime.units import format_size
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
 FOR_CAUSE = {
     TrashCause.DISKS: "for lack of space on the disks",
-    TrashCause.TABLES: "for lack of room for the metadata",
+    TrashCause.TABLES: "for lack of space for the metadata",
     TrashCause.SETTING: "because of a limit that was set",
 }
 CHECKING = "The files are being checked."
@@ -55,7 +55,7 @@ def _loss(facts: Facts, can_read: bool | None) -> str:
 class _Finder:
     def __init__(self, facts: Facts, room: Room, can_read: bool | None) -> None:
         self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
-        self._alarms = {_identity(alarm): alarm.sentence for alarm in facts.alarms}
+        self._alarms = {_identity(alarm): facts.layout.in_owners_words(alarm.sentence) for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
         self._too_old = {alarm.subject for alarm in facts.alarms if alarm.kind == Kind.TOO_OLD}
         self._loss = _loss(facts, can_read)
@@ -68,7 +68,7 @@ class _Finder:
             return [*too_old, self._no_leader(), *self._other_alarms()]
         if state := self._take("", Kind.READ_ONLY):  # nothing heals here, and the disks that were not named may be well
             effect = "Later changes are not shown, and nothing can be changed."
-            why = "The disks that are served have too few of their copies or shards."
+            why = "The disks that are served have too few copies or shards of these files."
             lacking = [evolve(each, effect=why, advice=(advice.NAME_MORE_DISKS,)) for each in self._unreadable()]
             return [Problem(Kind.READ_ONLY, "", Tone.DOUBT, state, effect, (advice.END_READ_ONLY,)), *lacking]
         hardware = [*too_old, *self._machines_and_disks(), *self._members()]
@@ -217,7 +217,7 @@ class _Finder:
         todo = (mend, *advice.take_out(disk, layout), *advice.forget([disk], self._facts))
         if is_replaced:
             is_stuck = self._facts.healing is not None and self._facts.healing.aside > 0
-            filling = ", but not all that it held finds room" if is_stuck else ", and the new disk is being filled"
+            filling = ", but some of its data fits on no disk" if is_stuck else ", and the new disk is being filled"
             summary = f"{name} was replaced{' by an empty disk' if self._can_read is False else filling}."
             todo = (advice.after_replacement(layout, self._can_read, is_stuck),)
         return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, self._loss, todo, (disk.name,))
@@ -230,7 +230,7 @@ class _Finder:
             lost = [disk for disk in layout.disks if disk.is_lost]
             files = lost_files(self._facts)
             their = "its" if files and (files.present or files.past) == 1 else "their"
-            others = f"Others may be on {layout.phrase(lost)}." if lost else ""  # or they were corrupt before
+            others = f"More may be on {layout.phrase(lost)}." if lost else ""  # or they were corrupt before
             effect = others and f"Too few of {their} copies or shards are left. {others}"
             census = self._facts.census
             groups = census.groups if census and not census.age_ms else ()
@@ -253,7 +253,7 @@ class _Finder:
             effect = "Some would not survive another loss." if healing.single else ""
             yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (advice.place_pieces(layout),))
         elif coding is not None and coding.exposed_bytes and coding.obstacle and not is_silent:
-            summary = f"{format_size(coding.exposed_bytes)} of files are less safe than their folder asks."
+            summary = f"{format_size(coding.exposed_bytes)} of files are less safe than is set for their bucket."
             why = sentence_of(coding.obstacle)
             yield Problem(Kind.CONVERSION, "", Tone.DOUBT, summary, why, (advice.SEE_CONVERSION,))
 
@@ -263,11 +263,11 @@ class _Finder:
         facts, layout = self._facts, self._layout
         if has_too_few_disks(facts):
             working = sum(disk.is_working for disk in layout.disks)
-            effect = f"They need {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
+            effect = f"An upload needs {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
             todo = (advice.regain_quorum(layout), *advice.go_on_with_one_disk(layout))
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "Uploads are refused.", effect, todo)
         elif has_one_disk_left(facts) and not is_full(facts):
-            effect = f"Only one {layout.noun} is left. If it fails too, they are lost."
+            effect = f"Only one {layout.noun} is left. If it fails too, these files are lost."
             todo = (advice.regain_quorum(layout),)
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "New files get only one copy.", effect, todo)
 
@@ -283,7 +283,7 @@ class _Finder:
         summary = layout.sentence(full, f"is {state}", f"are {state}")
         if len(full) in (0, len(working)) and len(working) != 1:
             summary = f"The disks are {state}."
-        effect = f"There is room for about {format_size(room.fits)} more"
+        effect = f"There is free space for about {format_size(room.fits)} more"
         effect += "." if room.full_in is None else f", which lasts about {rounded(room.full_in)}."
         if not room.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
@@ -300,7 +300,7 @@ class _Finder:
         """Disks that only threaten the trash are the problem FULL."""
         if (trash := self._facts.trash) is None:
             return
-        ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
+        ended = f"It has erased {count(trash.cut.files, 'deleted file')} too soon." if trash.cut else ""
         if trash.threat is not None and (trash.cut or trash.threat is not TrashCause.DISKS):
             cause, summary = trash.threat, "The trash ends early"
             effect = joined(ended, sentence_of(trash_warning(trash)))
@@ -320,7 +320,7 @@ class _Finder:
             return
 
         age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."
-        effect = joined(age, "If all metadata members are lost, renames, users and settings may be lost with them.")
+        effect = joined(age, "If all metadata servers fail, newer renames, users and settings may be lost.")
         if backups.is_due:
             summary = "The backup of the metadata is overdue."
             todo = advice.BACK_UP
@@ -339,7 +339,9 @@ class _Finder:
                 continue
             names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
             disk = None if names_no_disk else disks.get(subject)
-            where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
+            where = ""
+            if disk and layout.starter is Starter.SERVE and layout.disk_name(disk) not in sentence:
+                where = f"That is {layout.disk_name(disk)}."
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 sentence, _, sides = sentence.partition(": ")

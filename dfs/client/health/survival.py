@@ -153,7 +153,7 @@ def limits_of_promise(schemes: Collection[Scheme], layout: Layout) -> str:
 
 
 def _names_only(layout: Layout) -> str:
-    kept = f"The names of the files are in the metadata, which survives {phrase(of_names(layout))}."
+    kept = f"The list of the files is in the metadata, which survives {phrase(of_names(layout))}."
     return f"{kept} Without it, {advice.find_names(layout)}."
 
 
@@ -207,22 +207,22 @@ def _pause(found: Survival, layout: Layout) -> str:
     if not total.disks:
         return ""
     if smooth == total:
-        return f"Nothing stops at {further(smooth, layout)}."
+        return f"dfs keeps running after {further(smooth, layout)}."
     recovery = advice.recovery(layout)
-    stop = f"the service may stop and need {recovery}"
+    stop = f"dfs may stop and need {recovery}"
     if is_pair(layout):
-        pause = f"After one {'more ' * layout.has_lost_disks}lost disk, the service pauses briefly and goes on"
-        return f"{pause}; if that disk is lost while the machine is off, it needs {recovery}."
+        pause = f"After one {'more ' * layout.has_lost_disks}lost disk, dfs pauses briefly and goes on"
+        return f"{pause}. If that disk is lost while the machine is off, dfs needs {recovery}."
     if not smooth.disks:
         return f"After one {'more ' * layout.has_lost_disks}lost disk, {stop}."
-    return f"Nothing stops at {further(smooth, layout)}; after more, {stop}."
+    return f"dfs keeps running after {further(smooth, layout)}. After a greater loss, {stop}."
 
 
 def limits(found: Survival, layout: Layout) -> str:
     """What follows a headline that tells ``found.total``."""
     machine = ""
     if found.total.disks and not found.total.machines and len(layout.machines) > 1:
-        what = "The names of the files" if found.files.machines else "Some files"
+        what = "The list of the files" if found.files.machines else "Some files"
         machine = f"{what} would not survive the loss of a whole machine."
     names = "" if found.names.disks >= found.files.disks else _names_only(layout)
     return joined(names or machine, _pause(found, layout))

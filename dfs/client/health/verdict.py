@@ -96,7 +96,7 @@ def _progress(facts: Facts, news: Problem | None = None) -> str:
             return _countdown(facts)
         is_gone = news is not None and any(disk.name in news.disks for disk in layout.in_state(NodeState.DEAD))
         is_healed = healing is not None and not (healing.chunks or healing.counting)
-        return "What it held is on the other disks now." if is_gone and is_healed else ""
+        return "Its data is on the other disks now." if is_gone and is_healed else ""
     if healing.aside:
         part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
         return f"{part} waits for {repair_need(healing.obstacle, layout.noun)}."
@@ -124,11 +124,11 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
     if silent := [disk for disk in layout.in_state(NodeState.SUSPECT) if not disk.is_lost]:
         return layout.sentence(silent, "is silent", "are silent"), _countdown(facts)
     if facts.healing is None:
-        return "The leader has not told yet how the files stand.", "It is new, or busy."
+        return "How safe the files are is not known yet.", "The metadata server has just started, or is busy."
     if unheard := [disk for disk in layout.in_state(NodeState.ALIVE) if not disk.has_reported]:
         return (layout.sentence(unheard, "has not reported yet", "have not reported yet"),)
     if facts.healing.counting:
-        return "The copies are being counted.", "The leader or a server has changed."
+        return "The copies are being counted.", "A disk or a metadata server has just joined or left."
     if resting := layout.in_state(NodeState.MAINTENANCE):
         detail = "The data there may be unreachable. It is not replaced until the maintenance ends."
         return layout.sentence(resting, "is in maintenance", "are in maintenance"), detail
@@ -161,7 +161,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         headline = f"{'The' if is_all else f'{size} of'} files would not survive a lost disk."
         return headline, joined(age, why, _conversion(facts))
     if not survives.names.disks:
-        return "The names of the files are on one disk.", joined(age, limits(survives, layout))
+        return "The list of the files is on one disk only.", joined(age, limits(survives, layout))
     headline = f"Every file survives {further(survives.total, layout)}."
     return headline, joined(age, limits(survives, layout), _conversion(facts))
 
@@ -173,7 +173,7 @@ def _age(facts: Facts) -> str:
 
 def _conversion(facts: Facts) -> str:
     exposed = facts.coding.exposed_bytes if facts.coding else 0
-    return f"Until they are converted, {format_size(exposed)} are less safe than their folder asks." if exposed else ""
+    return f"Until they are converted, {format_size(exposed)} are less safe than intended." if exposed else ""
 
 
 def further_advice(facts: Facts, health: Health) -> list[Advice]:

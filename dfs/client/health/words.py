@@ -98,7 +98,7 @@ def trash_warning(trash: TrashState) -> str:
         return ""
     if trash.threat is TrashCause.DISKS:
         return "the disks are nearly full, so the trash may erase the former files within seconds"
-    why = "DFS_TRASH_FILES allows" if trash.threat is TrashCause.SETTING else "the metadata has room for"
+    why = "DFS_TRASH_FILES allows" if trash.threat is TrashCause.SETTING else "the metadata has space for"
     return (
         f"{why} {count(trash.limit or 0, 'file')} in the trash, "
         f"so the oldest {trash.surplus:,} will be erased ten minutes after their deletion"

@@ -37,7 +37,7 @@ INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
 LEAST_SPARE = 8 * MIB  # more than a member writes between two looks
 
-READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
+READ_ONLY = "the disks that hold the metadata are full and their reserve is used up, so files can only be read"
 
 
 class DiskSpace:

@@ -170,7 +170,7 @@ class InventoryRequests:
         name = self._services.roster.name(node)
         if turn.unknown:
             sentence = (
-                f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept, and take space"
+                f"{name} holds {turn.unknown} copies or shards that belong to no known file; they are kept"
             )
             self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, sentence, server=node)
         else:

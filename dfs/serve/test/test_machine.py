@@ -148,7 +148,7 @@ class MachineTests(SynchronousTestCase):
         self.start(self.b, metadata=self.a)
         self.assertEqual(self.names(), names)
         self.assertIn(f"{self.a} is a data disk and stays one", "".join(self.told))
-        self.assertIn(f"{self.b} is a metadata disk and gets no chunks", "".join(self.told))
+        self.assertIn(f"{self.b} is a metadata disk and gets no file data", "".join(self.told))
         self.stop()
         self.start(self.a, self.c)
         self.assertEqual(self.told[-1], f"{self.c} is a new disk, nas-2")

@@ -50,7 +50,6 @@ SETTLED = 2.0
 
 OUTCOMES = (
     "the cluster goes on from", "the cluster keeps", "the cluster serves", "the metadata is restored", "no backup of",
-    "the tables on",
 )  # fmt: skip
 """How the last sentence of a recovery begins."""
 
@@ -75,7 +74,7 @@ class Shelved:
 
 
 def _is_outcome(sentence: str) -> bool:
-    return sentence.startswith(OUTCOMES)
+    return sentence.startswith(OUTCOMES) or "is made anew from its backup" in sentence
 
 
 def _last_operation(client: Client) -> bytes:

@@ -205,7 +205,7 @@ class MoreTests(TrafficCase):
         for survivor, lost in (disks, disks[::-1]):
             os.rename(lost, f"{lost}-lost")
             served = self.serve(1, [survivor], "--recover")
-            self.assertIn("last wrote at", served.errors)
+            self.assertIn("last wrote there at", served.errors)
             self.dir = survivor
             self.dfs("put", "--replication", "1", "-", f"only-on-{Path(survivor).name}", data=b"text")
             served.stop()

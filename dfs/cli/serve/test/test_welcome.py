@@ -57,7 +57,7 @@ class WelcomeTests(SynchronousTestCase):
         """Files that wait for one are told of, but not what was in its way while the disks came up."""
         coding = Coding((4,), 2048, False, "2+2 needs 4 working disks with free space", (), 2048)
         said = "\n".join(lines(served(files=[COPIES], coding=coding)))
-        self.assertIn("2.0 KiB are less safe than their folder asks", said)
+        self.assertIn("2.0 KiB are less safe than intended", said)
         self.assertNotRegex(said, "PROBLEM|needs 4")
 
     def test_flags(self):

@@ -48,7 +48,7 @@ class VerdictTests(SynchronousTestCase):
             (served("unheard"), "doubt", "/mnt/1 on nasa has not reported yet."),
             (facts("maintenance"), "doubt", "a is in maintenance."),
             (facts(counting=True), "doubt", "The copies are being counted."),
-            (facts(healing=None), "doubt", "The leader has not told yet how the files stand."),
+            (facts(healing=None), "doubt", "How safe the files are is not known yet."),
             (facts(chunks=1), "missing", "Some files are less safe than they should be."),
             (facts(chunks=5, single=2), "missing", "Some files would not survive a lost disk."),
             (served(silent=[0, 1], **NO_LEADER), "missing", "No file can be read or stored."),
@@ -76,7 +76,7 @@ class VerdictTests(SynchronousTestCase):
             (facts(hosts="aaaa", drives="1111", files=[COPIES]), "All files are on one disk."),
             (facts(hosts="aaaa", drives="1112", files=[COPIES]), "The files would not survive a lost disk."),
             (facts(hosts="aaaa", drives="1122", files=[COPIES]), "Every file survives the loss of any one disk."),
-            (facts(seats=(0,), files=[COPIES]), "The names of the files are on one disk."),
+            (facts(seats=(0,), files=[COPIES]), "The list of the files is on one disk only."),
         ):
             self.assertEqual(judge(given).verdict.headline, headline)
 
@@ -145,7 +145,7 @@ class VerdictTests(SynchronousTestCase):
             (served("dead", chunks=5, aside=5), "Healing waits for a disk that can take the data."),
             (facts(chunks=5, single=2), "2 chunks have only one copy."),
             (served("dead", chunks=2, single=2, files=[SHARDS]), "Some files would not survive another loss."),
-            (served("dead"), "What it held is on the other disks now."),
+            (served("dead"), "Its data is on the other disks now."),
             (served("failed", dead_in_ms=19_000), "In about 20 s the cluster starts to heal."),
             (facts(hosts="aaaa", drives="1111", files=[COPIES]), "The 4 chunk servers share it."),
         ):
@@ -156,7 +156,7 @@ class VerdictTests(SynchronousTestCase):
         for exposed, obstacle, tone in ((0, "", ""), (2048, "", ""), (2048, "too few disks", "doubt")):
             given = facts(files=[COPIES], coding=Coding((1, 1, 1), 4096, False, obstacle, (), exposed))
             found = judge(given).verdict
-            self.assertEqual("2.0 KiB are less safe than their folder asks" in found.detail, exposed > 0)
+            self.assertEqual("2.0 KiB are less safe than intended" in found.detail, exposed > 0)
             self.assertEqual((found.tone, commands(given)), (tone, ["dfs redundancy"] * bool(obstacle)))
         for state in ("unheard", "suspect"):
             self.assertEqual(identities(facts(state, files=[COPIES], coding=given.coding)), [])
@@ -279,7 +279,7 @@ class RoomTests(SynchronousTestCase):
         """A problem of filling disks says how long the room lasts."""
         samples = tuple(SpaceSample(hour, 300 - (48 - hour)) for hour in range(48))
         (problem,) = judge(served(*["nearly full"] * 4, samples=samples, hour=48)).problems
-        self.assertEqual(problem.effect, "There is room for about 3 B more, which lasts about 9 h.")
+        self.assertEqual(problem.effect, "There is free space for about 3 B more, which lasts about 9 h.")
 
     def test_what_holds_the_space(self):
         """The notice says what holds the space.  A command that erases comes last, and says what it erases."""
@@ -415,6 +415,13 @@ class ProblemTests(SynchronousTestCase):
             self.assertIn("Upgrade dfs on nasa and nasb", judge(given).problems[0].sentence)
             self.assertEqual(commands(given), [])
 
+    def test_alarms_name_mount_points(self):
+        """The names that `dfs serve` has made up stay only in commands and paths."""
+        said = "nasa-1.m1 cannot reach nasa-2: see /mnt/nasa-2 and `dfs retire nasa-2`"
+        (problem,) = judge(served(alarms=(Alarm("mtu", "", said),))).problems
+        expected = "The metadata server on /mnt/1 on nasa cannot reach /mnt/2 on nasa: see /mnt/nasa-2 and `dfs retire"
+        self.assertEqual(problem.summary, f"{expected} nasa-2`.")
+
     def test_identity_of_alarms(self):
         """Mirrors whose names differ by a figure are two problems.  A newer server's kind of alarm does no harm."""
         self.assertEqual(len(identities(facts(alarms=alarms(("mirror", "2025"), ("mirror", "2026"))))), 2)
@@ -483,7 +490,7 @@ class ProblemTests(SynchronousTestCase):
         """Full disks are named as the reason, and are no problems of their own."""
         given = served(alarms=alarms(*(("metadata-space", f"nasa-{each}.m1") for each in "12")), **NO_LEADER)
         (problem,) = judge(given).problems
-        self.assertIn("Make room on the disks of /mnt/1 on nasa and /mnt/2 on nasa.", problem.sentence)
+        self.assertIn("Free space on the disks of /mnt/1 on nasa and /mnt/2 on nasa.", problem.sentence)
 
     def test_slow_leader(self):
         """A leader that the others follow is not called missing, and no recovery is advised."""
@@ -559,8 +566,8 @@ class AdviceTests(SynchronousTestCase):
         """Waiting is advised only while all that is missing has a place.  Otherwise a disk is to be added."""
         for aside, counting, said, todo in (
             (0, False, "the new disk is being filled", "Wait: it heals by itself."),
-            (2, False, "not all that it held finds room", "Add a disk."),
-            (5, True, "not all that it held finds room", "Add a disk."),
+            (2, False, "some of its data fits on no disk", "Add a disk."),
+            (5, True, "some of its data fits on no disk", "Add a disk."),
         ):
             given = served("dead", hosts="aaaaa", chunks=5, aside=aside, counting=counting)
             disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))

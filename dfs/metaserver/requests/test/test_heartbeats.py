@@ -273,7 +273,7 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run_until(_page(cluster, chunk.name, chunk.number, chunk.held))
         self.assertEqual(chunk.taken[-1].unknown, 1)
         cluster.world.run(3.0)
-        self.assertRegex(" ".join(cluster.status().alarms), "no record of; they are kept, and take space$")
+        self.assertRegex(" ".join(cluster.status().alarms), "belong to no known file; they are kept$")
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
 
     def test_later_position_stops_deletion(self) -> None:

@@ -22,7 +22,7 @@ class RoomTests(ServeCase):
         """Each new file would need a copy on the disk that is nearly full."""
         nas = self.machine(1)
         self.assertEqual(self.copies_after_growth(nas, "large"), 1)
-        self.assertIn("too little room for 2 copies", "".join(nas.told))
+        self.assertIn("too little free space for 2 copies", "".join(nas.told))
 
     def test_folder_with_its_own_redundancy(self):
         """Its files get no further copy, so they need no room for one."""

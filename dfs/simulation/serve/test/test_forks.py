@@ -436,7 +436,7 @@ class PutBackTests(ForkCase):
         """The other's machine says so (S85)."""
         old, new = self.parted_pair(lambda: self.renamed(self.owner.machines[0]))
         self.recover(old)
-        self.assertIn("knows more", old.refusals[-1])
+        self.assertIn("has newer metadata", old.refusals[-1])
         self.recover(new)
         self.assertEqual((self.names()[0], self.forks()), (f"files/00{RENAMED}", []))
 

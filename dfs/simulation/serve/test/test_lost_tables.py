@@ -175,7 +175,7 @@ class LostTablesTests(ServeCase):
         self.damage()
         self.wait(200.0)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "log does not reach back .* `dfs serve --recover /mnt/1")
+        self.assertRegex(nas.told[-1], "does not reach back .* `dfs serve --recover /mnt/1")
         self.assertEqual((self.told("does not reach back"), self.told("looking for")), (1, 1))
         files = nas.drives[ONE].files
         self.assertTrue(files.exists(f"{FOLDER}/tables/{DAMAGED}"))

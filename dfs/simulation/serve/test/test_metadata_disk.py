@@ -98,7 +98,7 @@ class MetadataDiskTests(ServeCase):
         for path in (THREE, nas.metadata):
             nas.mount(path)
         self.do(self.owner.recover(nas))
-        self.assertIn("/mnt/4 has a metadata member too", nas.refusals[-1])
+        self.assertIn("/mnt/4 has metadata too", nas.refusals[-1])
         nas.leaves_out = False
         self.recover(nas)
         self.assertIn("goes on from the metadata on /mnt/4", "".join(nas.told))

@@ -231,7 +231,7 @@ class RecoveryTests(ServeCase):
         for _ in range(400):
             nas.drives[ONE].files.fill(0)
             self.wait(0.05)
-        self.assertIn("cannot go on with one member", "".join(nas.told))
+        self.assertIn("cannot go on with one metadata server", "".join(nas.told))
         nas.cut_power()
         self.finish()
 
@@ -313,7 +313,7 @@ class RecoveryTests(ServeCase):
         nas = self.machine(4)
         self.boot(nas, "/mnt/4")
         self.recover(nas)
-        self.assertEqual(nas.refusals, ["no metadata member has survived on these disks"])
+        self.assertEqual(nas.refusals, ["no metadata has survived on these disks"])
         self.finish()
         self.assertEqual(self.kept(nas), [])
 
@@ -348,7 +348,7 @@ class RecoveryTests(ServeCase):
         self.wait()
         self.boot(nas, THREE)
         self.recover(nas)
-        said = datetime.fromisoformat(re.search(r"last wrote at ([-\d]+ [:\d]+)", "".join(nas.told))[1])
+        said = datetime.fromisoformat(re.search(r"last wrote there at ([-\d]+ [:\d]+)", "".join(nas.told))[1])
         self.assertApproximates(said.timestamp(), pulled, 2.0)
 
     def test_two_recoveries(self):
@@ -410,7 +410,7 @@ class RecoveryTests(ServeCase):
         nas.mount(THREE)
         self.recover(nas)
         self.assertEqual(len(self.ask(self.owner.read_all)), 2)
-        self.assertEqual(nas.refusals[-1], "the cluster needs no recovery: 3 of 3 members are there")
+        self.assertEqual(nas.refusals[-1], "the cluster needs no recovery: 3 of 3 metadata servers are there")
         self.finish()
 
     def test_recovery_without_a_change_and_the_majority_returns(self):

@@ -93,7 +93,7 @@ class CostTests(ServeCase):
         self.files |= self.damaged_behind_a_backup(self.nas, *self.nas.drives)
         self.footers.clear()
         self.boot(self.nas, *self.nas.drives)
-        self.assertIn("made anew from their backup", "".join(self.nas.told))
+        self.assertIn("made anew from its backup", "".join(self.nas.told))
         self.assert_files(self.footers.copy(), old)
 
     def test_after_a_rebuild(self):
