@@ -16,13 +16,23 @@ def usable_cores(root: Path = Path("/")) -> float:
 
 
 def usable_memory(root: Path = Path("/")) -> int:
-    """The machine's memory, or this process's cgroup limit if that is lower.  Blocks."""
+    """The machine's memory, or the limit of this process's cgroup or container if that is lower.  Blocks."""
     limits = [
         *_numbers(root, "", "memory.max"),
         *_numbers(root, "", "memory.high"),
         *_numbers(root, "memory", "memory.limit_in_bytes"),
     ]
-    return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *(limit for (limit,) in limits)])
+    return min([_total_memory(root), *(limit for (limit,) in limits)])
+
+
+def _total_memory(root: Path) -> int:
+    """An LXC container may not see the cgroup that limits it.  Then only lxcfs tells the limit, in /proc/meminfo."""
+    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    try:
+        found = re.search(r"^MemTotal: +([1-9]\d*) kB", (root / "proc/meminfo").read_text(), re.MULTILINE)
+    except OSError:  # a sandbox hides the file, or lxcfs has ended
+        return physical
+    return min(physical, int(found[1]) << 10) if found else physical
 
 
 def memory_share(most: int, part: int) -> int:

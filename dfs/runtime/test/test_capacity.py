@@ -31,6 +31,11 @@ class CapacityTests(SynchronousTestCase):
         files = {"cpu/cpu.cfs_quota_us": "400", "cpu/cpu.cfs_period_us": "100", "memory/memory.limit_in_bytes": "7"}
         self.assertEqual(self.usable("4:memory:/docker/1\n2:cpu,cpuacct:/docker/1", files), (4, 7))
 
+    def test_lxc_container(self):
+        """Its limit is set above the cgroup that it sees, and shows only in /proc/meminfo."""
+        files = {"memory.max": "max", "../../../proc/meminfo": "MemTotal:         163840 kB\nMemFree:  1024 kB"}
+        self.assertEqual(self.usable("0::/", files), (8, 160 << 20))
+
     def test_no_limit(self):
         """Then the affinity and the machine's memory count."""
         cores, memory = self.usable("2:cpu:/", {"cpu/cpu.cfs_quota_us": "-1", "cpu/cpu.cfs_period_us": "100"})
