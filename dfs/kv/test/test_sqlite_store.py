@@ -141,6 +141,20 @@ class SqliteStoreTests(StoreContract, SynchronousTestCase):
         store.close()
         self.assertEqual(self.pairs(self.opened()), [(b"a", b"1")])
 
+    def test_path_that_has_gone(self) -> None:
+        """Tables whose folder was moved or unmounted under the store have failed, but are not damaged."""
+        store = self.opened()
+        store.apply(Batch({b"a": b"1"}))
+        store.sync()
+        store._file._lock()  # SQLite looks for the path when it next opens its journal
+        folder = os.path.dirname(store._file._path)
+        os.rename(folder, f"{folder}-moved")
+        store.apply(Batch({b"b": b"2"}))
+        self.assertIn("readonly", str(self.assertRaises(StoreFailed, store.sync)))
+        store.close()
+        os.rename(f"{folder}-moved", folder)
+        self.assertEqual(self.pairs(self.opened()), [(b"a", b"1")])
+
     def test_unforeseen_error(self) -> None:
         """A batch that an unforeseen error cuts off is not committed by the close."""
         store = self.opened()
