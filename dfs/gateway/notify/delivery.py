@@ -32,6 +32,10 @@ JSON_HEADERS = {"Content-Type": "application/json"}
 TITLES = {"began": "dfs needs attention", "ended": "dfs: a problem has ended", "test": "dfs: test"}
 NTFY_HEADERS = {"X-Template": "yes", "X-Title": "{{.title}}", "X-Message": "{{.message}}"}
 """They make ntfy show two fields of the JSON body instead of all of it.  Other receivers ignore them."""
+IGNORED_CALLS = {
+    b"OK (not found)": "it knows no check with this address",
+    b"OK (rate limited)": "it has ignored the call, because there were too many",
+}
 
 
 def document(notice: Notice, cluster: str, gateway: str, now: float) -> dict[str, str]:
@@ -220,9 +224,21 @@ def _request(address: str, body: dict[str, Any] | None) -> str:
         else:
             connection.request("POST", path, json.dumps(body), headers | NTFY_HEADERS | JSON_HEADERS)
         response = connection.getresponse()
+        return _outcome(response) or _refusal_in_body(response)
     finally:
         connection.close()
-    return _outcome(response)
+
+
+def _refusal_in_body(response: HTTPResponse) -> str:
+    """Healthchecks answers 200 also to a call that it ignores, and says so only in a short body."""
+    longest = max(map(len, IGNORED_CALLS))
+    if response.length is not None and response.length > longest + 1:
+        return ""
+    try:
+        body = response.read(longest + 1)
+    except (OSError, HTTPException):  # the status has decided
+        return ""
+    return IGNORED_CALLS.get(body.strip(), "")
 
 
 def _outcome(response: HTTPResponse) -> str:

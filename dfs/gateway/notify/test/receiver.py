@@ -10,6 +10,7 @@ class Receiver(HTTPServer):
     def __init__(self, case, host="127.0.0.1", handler=None):
         super().__init__((host, 0), handler or _Handler)
         self.status, self.calls, self.heartbeats = 200, [], []
+        self.page = b""
         self.address = f"{host}:{self.server_port}"
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
         case.addCleanup(self.server_close)
@@ -40,6 +41,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.heartbeats.append(self.path)
         self.send_response(self.server.status)
         self.end_headers()
+        self.wfile.write(self.server.page)
 
     do_HEAD = do_GET
 

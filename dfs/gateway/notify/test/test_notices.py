@@ -183,6 +183,13 @@ class DeliveryTests(SynchronousTestCase):
         self.assertEqual(delivery.deliver(target, HOSTILE), "")
         self.assertEqual((receiver.heartbeats, receiver.calls), (["/uuid?up=1"], []))
 
+    def test_heartbeat_that_is_ignored(self):
+        """Healthchecks answers 200 for a mistyped address too.  That is a failure, because no alarm would ever come."""
+        receiver = Receiver(self)
+        target = NotifyTarget(f"http://{receiver.address}/uuid", is_heartbeat=True)
+        for receiver.page, is_taken in ((b"OK", True), (b"OK (not found)", False), (b"OK (rate limited)", False)):
+            self.assertEqual(delivery.deliver(target, HOSTILE) == "", is_taken, receiver.page)
+
     def test_refusal(self):
         """A redirect or an error is a failure, not a delivery."""
         receiver = Receiver(self)
