@@ -100,23 +100,27 @@ def make_pip() -> None:
             raise give_up("pip was fetched but does not install.")
 
 
-def pip_install(*targets: str) -> bool:
+def pip_install(*targets: str, python: Path = PYTHON) -> bool:
     """Without byte code: to compile all takes longer than to install it, and most of it is never imported."""
-    return run([str(PYTHON), "-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check",
-                "--no-compile", *targets], PIP_TIMEOUT)  # fmt: skip
+    pip = [str(PYTHON), "-m", "pip", *([] if python == PYTHON else ["--python", str(python)])]
+    flags = ["--quiet", "--no-input", "--disable-pip-version-check", "--no-compile"]
+    return run([*pip, "install", *flags, *targets], PIP_TIMEOUT)
 
 
-def install(*targets: str) -> bool:
-    """By uv from pip's index, which takes a fifth of the time; by pip, with all of its settings, where that fails."""
+def install(*targets: str, python: Path = PYTHON) -> bool:
+    """By uv from pip's index, which takes a fifth of the time; by pip, with all of its settings, where that fails.
+
+    :param python: the interpreter of the environment that gets the packages.
+    """
     settings = pipconf.settings(dict(os.environ))
     is_plain = settings.keys().isdisjoint(PIP_ONLY)
     if is_plain and ((VENV / "bin" / "uv").exists() or pip_install("--only-binary=uv", "uv")):
-        command = [str(VENV / "bin" / "uv"), "pip", "install", "--quiet", "--python", str(PYTHON), *targets]
+        command = [str(VENV / "bin" / "uv"), "pip", "install", "--quiet", "--python", str(python), *targets]
         command += [f"--{name}={value}" for name in PASSED_TO_UV for value in settings.get(name, "").split()]
         command.append("--index-strategy=unsafe-best-match")  # the best version of all indexes, as pip takes it
         if run(command, PIP_TIMEOUT, UV_DEFAULT_INDEX=settings.get("index-url") or pipconf.DEFAULT_INDEX):
             return True
-    return pip_install(*targets)
+    return pip_install(*targets, python=python)
 
 
 def apt_install(*packages: str) -> bool:

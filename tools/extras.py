@@ -3,7 +3,8 @@
     python tools/extras.py [--system]
 
 Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Traefik, Helm and Kubernetes' API server into
-.build/.  With --system, Debian's packages are installed too, its reverse proxies are unpacked into .build/, and root
+.build/.  There dfs also gets an environment with the lowest versions that pyproject.toml allows.
+With --system, Debian's packages are installed too, its reverse proxies are unpacked into .build/, and root
 gets a small system there.  The laboratory boots it, and builds the container image on it, with the Docker of
 tools/engine.sh if the machine has none.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
@@ -16,12 +17,13 @@ import importlib.util
 import os
 import platform
 import shutil
+import sys
 import tempfile
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
+from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, fingerprint, install, run, say
 
 AXE = ROOT / ".build" / "axe"
 OIDC = ROOT / ".build" / "oidc"
@@ -30,6 +32,7 @@ KUBERNETES = ROOT / ".build" / "kubernetes"
 PROXIES = ROOT / ".build" / "proxies"
 TRAEFIK = ROOT / ".build" / "traefik"
 SYSTEM = ROOT / ".build" / "system"
+LOWEST = ROOT / ".build" / "lowest"
 ENGINE = ROOT / "tools" / "engine.sh"
 PACKAGES = {
     "cc": "gcc libc6-dev",
@@ -98,6 +101,22 @@ def install_playwright() -> None:
             could_not("Playwright")
 
 
+def install_lowest_versions() -> None:
+    """An environment of its own, in which each lower bound of the product's dependencies is the exact version."""
+    stamp = LOWEST / "setup.stamp"
+    if stamp.exists() and stamp.read_text(encoding="utf-8") == fingerprint():
+        return
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    optional = project["optional-dependencies"]
+    pins = [each.replace(">=", "==", 1) for each in (*project["dependencies"], *optional["s3"], *optional["fsspec"])]
+
+    is_made = run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(LOWEST)], APT_TIMEOUT)
+    if is_made and install("--editable", ".", *pins, python=LOWEST / "bin" / "python"):
+        stamp.write_text(fingerprint(), encoding="utf-8")
+    else:
+        could_not("the lowest versions of the dependencies")
+
+
 def install_by_npm(package: str, version: int, folder: Path) -> None:
     if not (folder / "node_modules" / package / "package.json").exists():
         npm = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(folder)]
@@ -150,6 +169,7 @@ def main() -> None:
     with ThreadPoolExecutor(1) as beside:
         system = beside.submit(install_engine if options.system else lambda: None)
         install_playwright()
+        install_lowest_versions()
         install_by_npm("axe-core", 4, AXE)
         install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
         if not shutil.which("minio"):
