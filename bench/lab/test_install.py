@@ -19,14 +19,39 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
+from dfs.cli.serve.install import CLOCK_TIMEOUT, UNIT_FILE
 from dfs.test.functional.cluster import RealClusterCase
 from dfs.test.pieces import ROOT
 
 SYSTEM = ROOT / ".build" / "system"
+DFS = [sys.executable, "-P", "-m", "dfs.cli.entry"]
+KEY = "/etc/dfs/disk.key"
 DISKS = ["/mnt/disk1", "/mnt/disk2", "/mnt/my-disk 3"]
 FSTAB = """/srv/drive1 /mnt/disk1 none bind,nofail,x-systemd.requires=cable.service
 /srv/drive2 /mnt/disk2 none bind,nofail
 /srv/drive3 /mnt/my-disk\\0403 none bind,nofail,x-systemd.requires=spin-up.service
+"""
+NO_INTERNET = """[Unit]
+DefaultDependencies=no
+Before=time-sync.target
+Wants=time-sync.target
+[Service]
+Type=oneshot
+ExecStart=sleep infinity
+[Install]
+WantedBy=sysinit.target
+"""
+"""As systemd-time-wait-sync.service, which does not run in a container."""
+MAIL = """cp /bin/dd /usr/sbin/postdrop; chgrp mail /usr/sbin/postdrop; chmod 2755 /usr/sbin/postdrop
+install -d -m 730 -g mail /var/queue
+printf '#!/bin/sh\\nexec /usr/sbin/postdrop status=none of=/var/queue/mail\\n' > /usr/bin/mail; chmod 755 /usr/bin/mail
+"""
+"""As with Postfix, only a set-group-ID program may write into the queue."""
+PROFILE = """[profile offsite]
+endpoint_url = http://127.0.0.1:8000
+region = us-east-1
+aws_access_key_id = {access_key_id}
+aws_secret_access_key = {secret_access_key}
 """
 STEP = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
 
@@ -87,8 +112,9 @@ class InstallTests(RealClusterCase):
         return ""
 
     def is_booted(self) -> bool:
-        state = self.inside("systemctl", "is-system-running", code=None).stdout if self.init() else ""
-        return state.strip() in ("running", "degraded")
+        """A clock that is never set keeps the system in the state `starting`, so the target is asked."""
+        state = self.inside("systemctl", "is-active", "multi-user.target", code=None).stdout if self.init() else ""
+        return state == "active\n"
 
     def shut_down(self) -> None:
         self.nspawn.terminate()  # which shuts the system down in order
@@ -108,8 +134,8 @@ class InstallTests(RealClusterCase):
         self.assertIn(code, (None, done.returncode), f"{words}: {done.stdout} {done.stderr}")
         return done
 
-    def root_runs(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        return self.inside(sys.executable, "-P", "-m", "dfs.cli.entry", *words, code=code)
+    def root_runs(self, *words: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
+        return self.inside(*DFS, *words, code=code)
 
     def install(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         return self.root_runs("serve", "--install", *words, code=code)
@@ -121,7 +147,8 @@ class InstallTests(RealClusterCase):
         return self.inside("journalctl", "--output=cat", f"_SYSTEMD_INVOCATION_ID={self.unit('InvocationID')}").stdout
 
     def test_story(self) -> None:
-        """It succeeds only with a service that serves all disks.  A boot waits for a slow disk, but not a dead one."""
+        """It succeeds only with a service that serves all disks, and the manual's recipes work under it.  A boot waits
+        for a slow disk, but not for a dead one, and not for ever for the clock."""
         self.inside("systemd-run", "--unit=other", "--socket-property=ListenStream=9000", "true")
         self.assertIn(":9000", self.install(*DISKS, code=1).stderr)
         self.install("--gateway=8000", "--existing", *DISKS, code=2)
@@ -138,16 +165,66 @@ class InstallTests(RealClusterCase):
         self.assertIn(":9000", self.install(*DISKS, code=1).stderr)
         self.assertEqual(self.unit("InvocationID"), running)
         self.reinstall()
-        self.assertIn("on 3 disks", json.loads(self.install("--gateway=8000", "--json", *DISKS).stdout)["output"])
+        self.follow_recipes()
 
+        self.never_set_the_clock()
         self.shut_down()
         self.steps(cable="false", spin_up="sleep 5")
         self.boot(is_first=False)
         self.until(lambda: "Files have" in self.journal(), "the start")
         self.assertIn("on 2 disks", self.journal())
-        self.assertNotIn(DISKS[2], self.journal())
+        self.assertNotIn(f"{DISKS[2]} is an empty folder", self.journal())
         self.assertEqual(self.root_runs("cat", "notes/a").stdout, FSTAB)
-        self.assertIn("time-sync.target", self.unit("After"))
+        self.assertIn("time-sync.target", self.inside("systemctl", "list-jobs").stdout)
+        began, started = (int(self.unit(f"{name}TimestampMonotonic")) for name in ("InactiveExit", "ExecMainStart"))
+        self.assertGreaterEqual(started - began, 2_000_000)
+        self.assertEqual(self.unit("OOMPolicy"), "continue")
+
+        self.inside("systemctl", "disable", "--now", "dfs")
+        self.install_by_init()
+
+    def follow_recipes(self) -> None:
+        """Install with the settings and flags that the manual advises, and see that each has its effect."""
+        keys = json.loads(self.root_runs("login", "--s3", "--json").stdout)
+        (self.root / "var/lib/dfs/.aws").mkdir()
+        (self.root / "var/lib/dfs/.aws/config").write_text(PROFILE.format(**keys))
+        self.inside("install", "-d", "-o", "dfs", "/etc/dfs")
+        self.inside("runuser", "-u", "dfs", "--", *DFS, "disk-key", "create", KEY)
+        self.root_runs("put", "/etc/fstab", "backup/first")
+        self.root_runs("mirror", "add", "cloud", "notes")
+
+        flags = ["--gateway=127.0.0.1:8000", "--trusted-proxy=127.0.0.1", "--external-url=https://s3.example.org"]
+        flags += ["--metadata=/srv/ssd", f"--disk-key-file={KEY}", "--mirror=cloud s3://backup/notes --profile offsite"]
+        done = self.inside("env", "DFS_PROBE_INTERVAL=12h", *DFS, "serve", "--install", "--json", *flags, *DISKS)
+        self.assertRegex(json.loads(done.stdout)["output"], r"(?s)s3\.example\.org.*on 3 disks")
+        self.assertIn("DFS_PROBE_INTERVAL=12h", self.unit("Environment"))
+        self.until((self.root / "srv/ssd/metadata").exists, "a member on the SSD")
+        self.until(lambda: self.root_runs("cat", "backup/notes/a", code=None).stdout == FSTAB, "the mirror's copy")
+
+        self.inside("sh", "-ec", MAIL)
+        self.root_runs("notify", "add", "--command", 'mail -s "$DFS_NOTICE_TITLE" me@example.org')
+        self.root_runs("notify", "test")
+        self.assertIn("This is a test", (self.root / "var/queue/mail").read_text())
+
+        recover = [*DFS, "serve", "--recover", f"--disk-key-file={KEY}", "--metadata=/srv/ssd", *DISKS]
+        self.assertIn("needs no recovery", self.inside("runuser", "-u", "dfs", "--", *recover, code=2).stderr)
+
+    def never_set_the_clock(self) -> None:
+        """From the next boot on.  The unit's wait for it is cut to two seconds."""
+        (self.root / "etc/systemd/system/no-internet.service").write_text(NO_INTERNET)
+        self.inside("systemctl", "enable", "no-internet")
+        unit = self.root / UNIT_FILE.lstrip("/")
+        unit.write_text(unit.read_text().replace(f"seq {CLOCK_TIMEOUT}", "seq 2"))
+
+    def install_by_init(self) -> None:
+        """The units of `dfs init` serve, also from a path with a blank."""
+        (self.root / "opt/my dfs").symlink_to(sys.prefix)
+        program = ["/opt/my dfs/bin/python", *DFS[1:]]
+        self.inside("env", "HOME=/srv", *program, "init", "--hosts", "127.0.0.1", "--out", "/srv/setup")
+        self.inside("sh", "/srv/setup/127.0.0.1/install.sh")
+        settings = ["HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1"]
+        self.inside("env", *settings, *program, "put", "/etc/fstab", "notes/b")
+        self.assertEqual(self.inside("systemctl", "is-active", "dfs-s3").stdout, "active\n")
 
     def reinstall(self) -> None:
         """On a new system the disks have an unknown owner, and the advice for that leads to a service."""

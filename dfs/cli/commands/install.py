@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import sys
 from collections.abc import Mapping
@@ -40,12 +41,13 @@ WantedBy=multi-user.target
 """
 
 SCRIPT = """#!/bin/sh
-# Install and start dfs on {host}. Run as root. The same program must be at {twistd}.
+# Install and start dfs on {host}. Run as root. The same program must be at the path below.
 set -e
+twistd={twistd}
 cd "$(dirname "$0")"
 id dfs >/dev/null 2>&1 || useradd --system --home-dir /var/lib/dfs --shell /usr/sbin/nologin dfs
-if ! runuser -u dfs -- test -x {twistd}; then
-    echo "the user dfs cannot run {twistd}: install dfs there, or everywhere in a folder that all can read" >&2
+if ! runuser -u dfs -- test -x "$twistd"; then
+    echo "the user dfs cannot run $twistd: install dfs there, or everywhere in a folder that all can read" >&2
     exit 1
 fi
 install -d -m 755 /etc/dfs
@@ -57,7 +59,7 @@ systemctl enable --now {units}
 
 
 def quoted(word: str, is_argument: bool = True) -> str:
-    """A word for a unit file; see systemd.syntax(7). Only ExecStart expands variables."""
+    """A word for a unit file; see systemd.syntax(7). Only the arguments of ExecStart expand variables."""
     text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("\n", "\\n")
     text = text.replace("$", "$$") if is_argument else text
     return text if all(each.isalnum() or each in "/._-=:," for each in text) else f'"{text}"'
@@ -96,7 +98,8 @@ def _unit(twistd: str, settings: Mapping[str, str], kind: str, number: int, host
     listen = f"{'tcp6' if ':' in host else 'tcp'}:{port}"
     place = flags.format(number=number, listen=listen, address=address(host, port))
     environment = environment_lines(settings)
-    return UNIT.format(what=what, kind=kind, twistd=twistd, place=place, others=others, environment=environment)
+    program = quoted(twistd, is_argument=False)
+    return UNIT.format(what=what, kind=kind, twistd=program, place=place, others=others, environment=environment)
 
 
 def check_hosts(text: str) -> list[str]:
@@ -127,4 +130,4 @@ def write_folders(folder: str, hosts: list[str], key_file: str, settings: Mappin
             with open(os.path.join(place, name), "w", encoding="utf-8") as file:
                 file.write(text)
         with open(os.path.join(place, "install.sh"), "w", encoding="utf-8") as file:
-            file.write(SCRIPT.format(host=host, twistd=twistd, units=" ".join(sorted(units))))
+            file.write(SCRIPT.format(host=host, twistd=shlex.quote(twistd), units=" ".join(sorted(units))))

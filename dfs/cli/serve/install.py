@@ -47,23 +47,32 @@ KEPT_FLAGS = (
     "processes", "gateway_processes", "domain", "website_domain", "minio_metrics", "trusted_proxy",
 )  # fmt: skip
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
+CLOCK_TIMEOUT = 60  # seconds; below the 90 that systemd gives to a start
+WAIT_FOR_CLOCK = (
+    "[ -e /run/dfs.waited ] && exit; touch /run/dfs.waited; "
+    f"for _ in $$(seq {CLOCK_TIMEOUT}); do systemctl list-jobs | grep -q time-sync.target || break; sleep 1; done"
+)
 UNIT = """{mark}
 [Unit]
 Description=dfs storage
-After=local-fs.target network-online.target time-set.target time-sync.target
+After=local-fs.target network-online.target time-set.target
 Wants=network-online.target
 # The mounts are waited for but not required, so that the service starts without a dead disk.
 After={mounts}
 
 [Service]
 User={user}
+# Once in a boot, wait for the clock.  After=time-sync.target would wait for ever on a machine without internet.
+ExecStartPre=-+/bin/sh -c '{wait_for_clock}'
 {environment}ExecStart={command}
 Restart=on-failure
 RestartSec=5
 KillMode=mixed
 TimeoutStopSec=60
 LimitNOFILE=65536
-NoNewPrivileges=yes
+# dfs starts a killed server again, and tells of it.
+OOMPolicy=continue
+# No sandbox: it would disable set-ID programs, which `mail` needs in a command of `dfs notify`.
 
 [Install]
 WantedBy=multi-user.target
@@ -74,14 +83,17 @@ Root is logged in, so give commands as in:  sudo {dfs} login --s3"""
 
 
 def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: str) -> str:
-    words = [sys.executable, "-P", "-m", "dfs.cli.entry", "serve", "--existing"]
+    words = ["-P", "-m", "dfs.cli.entry", "serve", "--existing"]
     words += [f"--{name.replace('_', '-')}={value}" for name in KEPT_FLAGS if (value := getattr(options, name))]
     words += [f"--{name.replace('_', '-')}" for name in ("any_folder", "verbose") if getattr(options, name)]
     words += [f"--mirror={shlex.join(each)}" for _, each in options.mirror]
-    command = " ".join(map(quoted, [*words, *options.names]))
+    command = " ".join([quoted(sys.executable, is_argument=False), *map(quoted, [*words, *options.names])])
     files = filter(None, (settings.get(DISK_KEY_FILE.name), options.cert, options.cert_key, options.metadata))
     mounts = " ".join(_mount_units([*options.names, *files]))
-    return UNIT.format(mark=MARK, mounts=mounts, user=user, environment=environment_lines(settings), command=command)
+    environment = environment_lines(settings)
+    return UNIT.format(
+        mark=MARK, mounts=mounts, user=user, wait_for_clock=WAIT_FOR_CLOCK, environment=environment, command=command
+    )
 
 
 def _mount_units(paths: Iterable[str]) -> list[str]:

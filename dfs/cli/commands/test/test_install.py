@@ -37,6 +37,11 @@ class UnitTests(SynchronousTestCase):
     def units(self, hosts):
         return units_of(hosts, "/opt/dfs/bin/twistd", {})
 
+    def test_odd_path(self):
+        """The program's path stays one word, and systemd expands nothing in it."""
+        unit = units_of(["a"], "/opt/my 5% $dfs/twistd", {})["a"]["dfs-chunk.service"]
+        self.assertIn('ExecStart="/opt/my 5%% $dfs/twistd" -n ', unit)
+
     def test_metadata_servers(self):
         """The first three machines have one; all name the same founders."""
         units = [each["dfs-meta.service"] for each in self.units(HOSTS).values() if "dfs-meta.service" in each]
