@@ -47,6 +47,7 @@ class Calendar:
         (folder / "sitecustomize.py").write_text(hook)
         self.environment = {
             "PYTHONPATH": f"{folder}{os.pathsep}{ROOT}",
+            "DFS_AUDIT_SIZE": "64KiB",  # so that the audit log reaches its limit
             "DFS_QUARANTINE": str(SHORT_PERIOD),
             "DFS_HEARTBEAT_INTERVAL": "0.5",  # chunk servers learn the time by these
         }

@@ -46,6 +46,7 @@ SLACK = {
     "rows of CHUNKS": 12,
     "rows of REPLICAS": 8,
     "rows of EVENTS": 8,  # on a busy machine, a disk may seem dead for a moment
+    "rows of AUDIT": 128,  # its limit is in bytes, and its rows differ in length
     "rows of SPACE": 1,  # it comes after a minute
     "rows of SESSIONS": 1,  # of the latest backup
     "rows of SESSION_USE": 1,

@@ -7,6 +7,7 @@
     connection     one open connection: frames, Hello, requests, streams of blocks, transports
     counters       requests, errors and latencies of a server
     security       the cluster's key, grants and orders under their MACs
+    audit_lines    the lines of the audit log that a recorded change stands for
     rights         the judge of rights
     messages       every message, its bytes and its code; errors as bytes
     interfaces     what a server provides to a connection, and a connection to a server

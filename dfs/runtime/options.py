@@ -286,7 +286,7 @@ AUDIT: Setting[str] = Setting(
     "What the audit log records. changes: logins, refusals and changes; all: reads too.",
 )
 AUDIT_SIZE: Setting[int] = Setting(
-    "DFS_AUDIT_SIZE", size(0, 1 << 40), "64MiB", "Size of each metadata server's audit log; 0 turns it off."
+    "DFS_AUDIT_SIZE", size(0, 1 << 40), "64MiB", "Size of each metadata server's audit files; 0 turns the log off."
 )
 LOG_FORMAT: Setting[str] = Setting("DFS_LOG_FORMAT", one_of("text", "json"), "text", "Format of the daemons' logs.")
 

@@ -9,11 +9,20 @@ from typing import Any
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import print_json, printable
+from dfs.client.admin.audit import Gap, GapKind
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.client.times import parse_time
 
 INCOMPLETE = 5
+
+_GAPS = {
+    GapKind.NOT_RECORDED: "changes{span} may be missing: a server was older than 0.6.0, or DFS_AUDIT_SIZE was 0",
+    GapKind.RECOVERY: "changes{span} may be missing: the metadata was recovered from a disk or a backup",
+    GapKind.DROPPED: "changes{span} may be missing: the log has reached its size, which DFS_AUDIT_SIZE sets",
+    GapKind.MEMBER_GONE: "the logins and refusals that {member} answered are missing: it has left the cluster",
+    GapKind.LEFT_OUT: "{member} left out {count} lines{span}: its disk did not take them, or too many came at once",
+}
 
 
 async def audit(client: Client, options: argparse.Namespace) -> int:
@@ -21,10 +30,13 @@ async def audit(client: Client, options: argparse.Namespace) -> int:
 
     def miss(member: str, error: DFSError) -> None:
         missed.append(member)
-        print(f"dfs: the lines of {member} are missing: {error.message}", file=sys.stderr)
+        print(f"dfs: the lines that only {member} has are missing: {error.message}", file=sys.stderr)
+
+    def warn(gap: Gap) -> None:
+        print(f"dfs: {printable(_gap_message(gap))}", file=sys.stderr)
 
     since = parse_time(options.since, datetime.now().astimezone()) if options.since else None
-    async for line in client.users.audit(options.user, options.name, since, miss):
+    async for line in client.users.audit(options.user, options.name, since, miss, warn):
         if options.refused and line.get("outcome") == "ok":
             continue
         if options.json:
@@ -32,6 +44,13 @@ async def audit(client: Client, options: argparse.Namespace) -> int:
         elif (line.get("request"), line.get("outcome")) != ("Login", "ok"):  # each command logs in at each member
             print(printable(_shown(line)))
     return INCOMPLETE if missed else 0
+
+
+def _gap_message(gap: Gap) -> str:
+    start = f" after {gap.start.astimezone():%F %T}" if gap.start else ""
+    end = f" before {gap.end.astimezone():%F %T}" if gap.end else ""
+    span = f"{start} and{end}" if start and end else start + end
+    return _GAPS[gap.kind].format(span=span, member=gap.member, count=gap.count)
 
 
 def _shown(line: dict[str, Any]) -> str:

@@ -1,62 +1,201 @@
-"""The audit logs of all metadata servers as one, oldest line first."""
+"""The audit log as one list, oldest line first, and where it has gaps (doc/adr/audit.md).
+
+The changes come from the tables of the member that has applied most.  All other lines come from the files of the member
+that answered the request.  The files also have copies of changes, which count only where the tables lack them.
+"""
 
 from __future__ import annotations
 
+import enum
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from datetime import UTC, datetime
-from typing import Any
+
+from attrs import frozen
 
 from dfs.client.context import Context
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.protocol import messages as m
+from dfs.protocol.audit_lines import Line, lines_of, time_text
+from dfs.protocol.errors import UnknownRequest
 
 TIMEOUT = 20.0
 MAX_LINE = 8 << 20  # bytes; a longer one was damaged
 TIME = slice(10, 39)  # where each line has its time
-Line = dict[str, Any]
+END = (1 << 64) - 1  # above every position
 
 
-async def audit_lines(
-    context: Context, user: str, name: str, since: datetime | None, missed: Callable[[str, DFSError], None] | None
-) -> AsyncIterator[Line]:
-    """See :meth:`dfs.client.admin.users.Users.audit`."""
-    first = since.astimezone(UTC).isoformat(timespec="milliseconds").encode() if since else b""
-    members = (await context.ask(m.GetStatus(), m.Status)).members
-    failed: set[str] = set()
+class GapKind(enum.Enum):
+    """Why lines may be missing."""
 
-    async def lines(member: m.MetaMember, of_refusals: bool) -> AsyncIterator[Line]:
+    NOT_RECORDED = "not recorded"  # a server was of an older release, or the log was off
+    RECOVERY = "recovery"
+    DROPPED = "dropped"  # the oldest changes have made room for newer ones
+    MEMBER_GONE = "member gone"  # with its files
+    LEFT_OUT = "left out"  # of a file, because the disk refused them or too many came at once
+
+
+@frozen
+class Gap:
+    """A span of time in which lines may be missing.
+
+    :ivar start: None if it has no known beginning.  ``end`` is None if it has no known end.
+    :ivar member: whose files lack them.  Empty if they are changes.
+    :ivar count: how many lines were left out.
+    """
+
+    kind: GapKind
+    start: datetime | None = None
+    end: datetime | None = None
+    member: str = ""
+    count: int = 0
+
+
+_KINDS = {m.GapCause.NOT_RECORDED: GapKind.NOT_RECORDED, m.GapCause.RECOVERY: GapKind.RECOVERY}
+
+
+class AuditReader:
+    """One reading of the audit log.  See :meth:`dfs.client.admin.users.Users.audit` for the parameters."""
+
+    def __init__(
+        self,
+        context: Context,
+        since: datetime | None,
+        missed: Callable[[str, DFSError], None] | None,
+        gap: Callable[[Gap], None] | None,
+    ) -> None:
+        self._context = context
+        self._since = since.astimezone(UTC) if since else None
+        self._first = self._since.isoformat(timespec="milliseconds") if self._since else ""
+        self._missed = missed
+        self._gap = gap
+        self._failed: set[str] = set()
+
+    async def lines(self, user: str, name: str) -> AsyncIterator[Line]:
+        members = (await self._context.ask(m.GetStatus(), m.Status)).members
+        spans = await self._spans(members)
+        if not spans:
+            return
+
+        furthest, span = max(spans, key=lambda each: (each[1].end, each[1].gap))
+        in_tables = range(span.start, span.end)
+        sources = [self._changes(furthest, span, {member.name for member in members})]
+        for member in members:
+            if member.name not in self._failed:
+                sources += [self._file(member, of_refusals, in_tables) for of_refusals in (False, True)]
+
+        heads = {source: line for source in sources if (line := await anext(source, None))}
+        while heads:
+            source = min(heads, key=lambda each: heads[each]["time"])
+            line = heads[source]
+            if _fits(line, user, name):
+                yield line
+            elif "left_out" in line:  # they might have fitted
+                end = datetime.fromisoformat(line["time"])
+                self._report(Gap(GapKind.LEFT_OUT, None, end, line["member"], line["left_out"]))
+
+            if following := await anext(source, None):
+                heads[source] = following
+            else:
+                del heads[source]
+
+    # ---- the tables
+
+    async def _spans(self, members: Sequence[m.MetaMember]) -> list[tuple[m.MetaMember, m.AuditedChangePage]]:
+        """Which changes each member has that answers."""
+        spans = []
+        for member in members:
+            try:
+                spans.append((member, await self._page(member, END)))
+            except UnknownRequest:  # an older release
+                spans.append((member, m.AuditedChangePage((), 0, 0, 0, m.GapCause.NOT_RECORDED)))
+            except DFSError as error:
+                self._miss(member, error)
+        return spans
+
+    async def _page(self, member: m.MetaMember, position: int) -> m.AuditedChangePage:
+        page = await self._context.caller.call_member(member.address, m.ListAuditedChanges(position), TIMEOUT)
+        assert isinstance(page, m.AuditedChangePage)
+        return page
+
+    async def _changes(self, member: m.MetaMember, span: m.AuditedChangePage, members: set[str]) -> AsyncIterator[Line]:
+        """The lines of the changes that a member had when it told its span."""
+        position = 0
+        previous: datetime | None = None
+        gone: set[str] = set()
+        while position < span.end:
+            try:
+                page = await self._page(member, position)
+            except DFSError as error:
+                self._miss(member, error)
+                return
+            if not page.changes:
+                break
+
+            is_dropped = page.start > position
+            for placed in page.changes:
+                if placed.position >= span.end:
+                    break
+                time = datetime.fromtimestamp(placed.change.wall_ms / 1000, UTC)
+                if is_dropped or placed.change.gap:
+                    self._report(Gap(GapKind.DROPPED if is_dropped else _KINDS[placed.change.gap], previous, time))
+                is_dropped = False
+                previous = time
+
+                if time_text(placed.change.wall_ms / 1000) >= self._first:
+                    for line in lines_of(placed.change, placed.position):
+                        if line["member"] not in members:
+                            gone.add(line["member"])
+                        yield line
+            position = page.following
+
+        if span.gap:
+            self._report(Gap(_KINDS[span.gap], previous))
+        for name in sorted(gone):
+            self._report(Gap(GapKind.MEMBER_GONE, member=name))
+
+    # ---- the files
+
+    async def _file(self, member: m.MetaMember, of_refusals: bool, in_tables: range) -> AsyncIterator[Line]:
+        first = self._first.encode()
         try:
-            async for text in _texts(context, member.address, of_refusals):
-                if text[TIME] >= first and (line := _parsed(text)) and _fits(line, user, name):
+            async for text in self._texts(member, of_refusals):
+                if text[TIME] >= first and (line := _parsed(text)) and line.get("position", -1) not in in_tables:
                     yield line | {"member": member.name}
         except DFSError as error:
-            if missed is None or isinstance(error, PermissionDenied):
-                raise
-            if member.name not in failed:
-                failed.add(member.name)
-                missed(member.name, error)
+            self._miss(member, error)
 
-    logs = [lines(member, of_refusals) for member in members for of_refusals in (False, True)]
-    heads = {log: line for log in logs if (line := await anext(log, None))}
-    while heads:
-        log = min(heads, key=lambda each: heads[each]["time"])
-        yield heads.pop(log)
-        if line := await anext(log, None):
-            heads[log] = line
+    async def _texts(self, member: m.MetaMember, of_refusals: bool) -> AsyncIterator[bytes]:
+        page = m.AuditPage((), b"", 0)
+        rest = b""
+        while True:
+            request = m.ReadAudit(of_refusals, page.head, page.offset)
+            answer = await self._context.caller.call_member(member.address, request, TIMEOUT)
+            assert isinstance(answer, m.AuditPage)
+            if answer.unwritten:
+                self._report(Gap(GapKind.LEFT_OUT, member=member.name, count=answer.unwritten))
+            if not answer.pieces:
+                return
 
+            begun = rest[:MAX_LINE] if answer.head == page.head else b""
+            *texts, rest = b"".join((begun, *answer.pieces)).split(b"\n")
+            page = answer
+            for text in texts:
+                yield text
 
-async def _texts(context: Context, address: str, of_refusals: bool) -> AsyncIterator[bytes]:
-    page, rest = m.AuditPage((), b"", 0), b""
-    while True:
-        answer = await context.caller.call_member(address, m.ReadAudit(of_refusals, page.head, page.offset), TIMEOUT)
-        assert isinstance(answer, m.AuditPage)
-        if not answer.pieces:
-            return
-        *texts, rest = b"".join((rest[:MAX_LINE] if answer.head == page.head else b"", *answer.pieces)).split(b"\n")
-        page = answer
-        for text in texts:
-            yield text
+    # ---- what is missing
+
+    def _miss(self, member: m.MetaMember, error: DFSError) -> None:
+        if self._missed is None or isinstance(error, PermissionDenied):
+            raise error
+        if member.name not in self._failed:
+            self._failed.add(member.name)
+            self._missed(member.name, error)
+
+    def _report(self, gap: Gap) -> None:
+        is_earlier = self._since is not None and gap.end is not None and gap.end < self._since
+        if self._gap is not None and not is_earlier:
+            self._gap(gap)
 
 
 def _parsed(text: bytes) -> Line | None:

@@ -15,7 +15,7 @@ from typing import Any
 
 from attrs import evolve
 
-from dfs.client.admin.audit import audit_lines
+from dfs.client.admin.audit import AuditReader, Gap
 from dfs.client.context import Context
 from dfs.client.errors import BadName, BadRequest, DFSError, FileNotFound, PermissionDenied, PreconditionFailed
 from dfs.client.iam.policies import exact_policy, policy_of
@@ -156,15 +156,16 @@ class Users:
 
     def audit(
         self, user: str = "", name: str = "", since: datetime | None = None,
-        missed: Callable[[str, DFSError], None] | None = None,
+        missed: Callable[[str, DFSError], None] | None = None, gap: Callable[[Gap], None] | None = None,
     ) -> AsyncIterator[dict[str, Any]]:  # fmt: skip
-        """The lines of the audit logs of all metadata servers, oldest first.
+        """The lines of the audit log, oldest first.
 
         :param user: only the lines of this user or access key.
         :param name: only those about names that begin so.
-        :param missed: is told of a server whose lines are missing.  By default its error is raised.
+        :param missed: is told of a server that does not answer.  By default its error is raised.
+        :param gap: is told of each span in which lines may be missing for good: its ``kind``, ``start`` and ``end``.
         """
-        return audit_lines(self._context, user, name, since, missed)
+        return AuditReader(self._context, since, missed, gap).lines(user, name)
 
     async def why(
         self, action: str, name: str, *, user: str = "", key: int | None = None, facts: m.Facts | None = None,

@@ -11,6 +11,8 @@
     saved_users     the users and their secrets, sealed for a backup
     temporary_keys  what the key of a session token may do
     body_keys       the keys that `mc` derives from a secret
-    audit           the log of who did what
+    audit           a member's audit files
+    audit_changes   who asked for a command, for the lines that the tables keep
+    audit_fields    what a line says of a request
     guests          who still comes without a login
 """

@@ -1,7 +1,10 @@
-"""The audit log: one line of JSON for each login, change and refusal that this member answered.
+"""A member's audit files: one line of JSON for each login, change and refusal that it answered (doc/adr/audit.md).
+
+The lines of changes are copies, for programs that follow the file; the tables have the originals.
 
 Lines wait in memory for up to a second and are written on a thread, without a sync: the log never holds a request up.
-It is bounded: a file that has half of its share replaces the one with ``.1``.
+It is bounded: a file that has half of its share replaces the one with ``.1``.  Each file holds space behind its end,
+for the day on which another program fills the disk.
 
 Refusals must not push other lines out.  Those of one key and address are counted, and the count is written once a
 minute.  These counts and all refusals of strangers go to a second file.  Lines that were left out are counted too.
@@ -12,28 +15,20 @@ Where the disk is to rest, a login alone does not wake it, because gateways and 
 from __future__ import annotations
 
 import json
-import re
-from datetime import UTC, datetime
-from enum import Enum
-from functools import lru_cache
-from typing import Any
+from contextlib import closing
 
-from attrs import Factory, asdict, define
+from attrs import Factory, define
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import PermissionDenied, Unavailable
-from dfs.protocol.messages import AdmitPerson, FileInfo, IssuedKey, NewKey, NotifyTarget, Operation, RevokeKeys
+from dfs.disk.preallocation import preallocate
+from dfs.protocol.audit_lines import Line, time_text
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages.audit import AUDIT_PIECES, FILE_HEAD, AuditPage, ReadAudit
-from dfs.protocol.messages.mirrors import GetSealedUsers
-from dfs.protocol.messages.rights import Chunks, Rank, Rights, name_of, on_name
 from dfs.protocol.messages.users import PIECE_LENGTH
-from dfs.protocol.rights.actions import action_name
-from dfs.protocol.security import session_tokens
-from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Lock
 
@@ -46,18 +41,12 @@ COUNTING = 60.0  # seconds
 MAX_WAITING = 8 << 20  # bytes
 LINE_LENGTH = 200  # about, without names
 MAX_HELD = 1 << 20  # bytes of lines that wait for a resting disk
+RESERVE = 256 << 10  # bytes that a file holds behind its end, at most
 MAX_STRANGERS = 10  # lines in one DELAY
 MAX_SOURCES = 1024  # keys and addresses whose refusals are counted
 MAX_KINDS = 8  # different refusals of one of them that get a line of their own
 
-Line = dict[str, Any]
 Waiting = list[tuple[float, Line]]
-
-
-class Denial(PermissionDenied):
-    """A refusal by the judge.  Only the log gets the ``reason``, since it may quote another's policy."""
-
-    actions, reason = 0, ""
 
 
 @define
@@ -71,7 +60,7 @@ class _Source:
 
 class AuditLog:
     """
-    Writes and reads the audit log.
+    Writes and reads the audit files.
 
     :param size: bytes of all its files together; with 0 nothing is written.
     :param disk_rests: lines that can wait do so until another line is written, or :meth:`flush` is called.
@@ -86,6 +75,7 @@ class AuditLog:
         self._sources: dict[tuple[str, ...], _Source] = {}
         self._length = self._strangers = 0
         self._left_out = {False: 0, True: 0}
+        self._unwritten = {False: 0, True: 0}  # lines that the disk has refused
         self._timer: IDelayedCall | None = None
         self._counting: IDelayedCall | None = None
         self._writing = Lock()
@@ -96,7 +86,7 @@ class AuditLog:
         if self._stopped:
             return
         if self._length >= MAX_WAITING:
-            self._left_out[is_second] += 1
+            self._left_out[is_second] += _is_original(line)
         else:
             self._waiting[is_second].append((self._runtime.wall_time(), line))
             self._length += LINE_LENGTH + sum(map(len, line.get("names", ())))
@@ -164,38 +154,48 @@ class AuditLog:
         if not request.head:
             await self._writing.run(self._flush)
         try:
-            return await self._writing.run(self._runtime.threads.run, self._read, request)
+            page: AuditPage = await self._writing.run(self._runtime.threads.run, self._read, request)
         except DiskError as error:
             raise Unavailable(f"the audit log cannot be read: {error}") from None
+        return page if page.pieces else AuditPage((), page.head, page.offset, self._unwritten[request.of_refusals])
 
     async def _flush(self) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         waiting, self._waiting, self._timer = self._waiting, {False: [], True: []}, None
         self._length = self._strangers = 0
+        self._unwritten[False] += self._left_out[False]  # the second file gets its count once a minute
+        self._left_out[False] = 0
         for is_second, lines in waiting.items():
             if not lines:
                 continue
-            left_out, self._left_out[False] = (0, self._left_out[False]) if is_second else (self._left_out[False], 0)
-            gap = [(self._runtime.wall_time(), {"left_out": left_out})] if left_out else []
+
+            unwritten = self._unwritten[is_second]
+            gap = [(self._runtime.wall_time(), {"left_out": unwritten})] if unwritten else []
             try:
                 await self._runtime.threads.run(self._write, is_second, lines + gap)
             except DiskError as error:
-                self._left_out[is_second] += left_out + len(lines)
+                self._unwritten[is_second] += sum(line.get("left_out") or _is_original(line) for _, line in lines)
                 _log.warn("the audit log cannot be written: {error}", error=error)
+            else:
+                self._unwritten[is_second] = 0
 
     def _write(self, is_second: bool, lines: Waiting) -> None:
-        data, path = "".join(_encode(time, line) for time, line in lines).encode(), self._paths[is_second]
+        data = "".join([_encode(time, line) for time, line in lines]).encode()
+        path = self._paths[is_second]
+        max_length = self._sizes[is_second] // 2
         length = self._disk.stat(path).length if self._disk.exists(path) else 0
-        if length and length + len(data) > self._sizes[is_second] // 2:
+        if length and length + len(data) > max_length:
             self._disk.rename(path, f"{path}.1")
             length = 0
-        file = self._disk.open(path, create=True)
-        try:
+
+        with closing(self._disk.open(path, create=True)) as file:
             is_torn = length > 0 and file.pread(1, length - 1) != b"\n"
-            file.pwrite([b"\n" + data if is_torn else data], length)
-        finally:
-            file.close()
+            end = length + file.pwrite([b"\n" + data if is_torn else data], length)
+
+            # In steps of half the reserve, so that most writes find their space allocated.
+            step = RESERVE // 2
+            preallocate(self._disk, file, min((end // step + 2) * step, max_length))
 
     def _read(self, request: ReadAudit) -> AuditPage:
         path = self._paths[request.of_refusals]
@@ -221,69 +221,11 @@ class AuditLog:
 
 
 def _encode(time: float, line: Line) -> str:
-    when = datetime.fromtimestamp(time, UTC).isoformat(timespec="milliseconds")
-    return json.dumps({"time": when} | {key: value for key, value in line.items() if value}) + "\n"
+    if "time" in line:  # of a change, which is complete
+        return json.dumps(line) + "\n"
+    return json.dumps({"time": time_text(time)} | {key: value for key, value in line.items() if value}) + "\n"
 
 
-def describe(row: Rights, request: Any, outcome: object) -> Line:
-    """What a request was about, and how it ended: ``outcome`` is the answer or the error.  Never a secret."""
-    needs = list(row.needs(request))
-    subjects = [it.file_id if isinstance(it, Chunks) else it if isinstance(it, int) else name_of(it) for _, it in needs]
-    taken = {on_name(actions, it) if isinstance(it, str) else actions: None for actions, it in needs}
-    denial = outcome if isinstance(outcome, Denial) else None
-    parts = getattr(outcome, "outcomes", ())
-    files = [outcome, *[getattr(part, "info", None) for part in parts]]
-    subjects += [file.name for file in files if isinstance(file, FileInfo)]
-    line: Line = {
-        "action": _action((denial.actions,) if denial else tuple(taken)),
-        "names": list({subject: None for subject in subjects if isinstance(subject, str)}),
-        "file_ids": list({subject: None for subject in subjects if isinstance(subject, int)}),
-        "outcome": "PermissionDenied" if denial else type(outcome).__name__ if isinstance(outcome, Exception) else "ok",
-        "reason": denial and denial.reason,
-        "failed": [part.refusal.message for part in parts if getattr(part, "refusal", None)],
-        "new_key": isinstance(outcome, NewKey) and access_key_id(outcome.number),
-    }
-    if row.login and isinstance(outcome, IssuedKey):
-        key = session_tokens.read(outcome.token)
-        line |= {"new_key": key.access_key_id, "session": key.label}
-    if row.login and isinstance(request, AdmitPerson):
-        line |= {"person": request.person.name, "subject": request.person.subject}
-    if isinstance(request, GetSealedUsers):
-        line |= {"action": "", "names": [], "arguments": {"name": request.name}}
-    if row.rank is Rank.ADMIN:
-        line["arguments"] = asdict(request, filter=_is_shown, value_serializer=_shown)
-    return line
-
-
-@lru_cache(256)
-def _action(choices: tuple[int, ...]) -> str:
-    return ",".join(filter(None, dict.fromkeys(map(action_name, choices))))
-
-
-def describe_temporary(token: bytes) -> Line:
-    """The audit log's fields for the user of a temporary key.  Empty if the token is malformed."""
-    try:
-        key = session_tokens.read(token)
-    except PermissionDenied:
-        return {}
-    subject = key.person and key.person.subject
-    return {"user": key.user, "temporary_key": key.access_key_id, "session": key.label, "subject": subject}
-
-
-def _is_shown(field: Any, value: object) -> bool:
-    return not isinstance(value, Operation | bytes)
-
-
-def _shown(record: object, field: Any, value: object) -> object:
-    if isinstance(record, RevokeKeys) and field.name == "key" and record.key is not None:
-        return access_key_id(record.key)
-    if isinstance(record, NotifyTarget) and field.name == "text":
-        return _without_secret(record)
-    return value.name if isinstance(value, Enum) else value
-
-
-def _without_secret(target: NotifyTarget) -> str:
-    """The host of a webhook, or the program of a command.  The rest often holds a password or a token."""
-    pattern = r"\s*([\w./-]+)(?:\s|$)" if target.is_command else r"\w+://(?:[^/?#]*@)?([^/?#@]*)[^@]*$"
-    found = re.match(pattern, target.text)
-    return f"{found[1]} ..." if found else "..."
+def _is_original(line: Line) -> bool:
+    """Whether only the file has the line.  A copy that is left out is no gap."""
+    return "position" not in line

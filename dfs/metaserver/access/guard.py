@@ -11,7 +11,7 @@ A batch is refused whole.  A member's memory may lag behind the log, so:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from attrs import evolve
@@ -19,16 +19,35 @@ from twisted.internet.defer import CancelledError
 
 from dfs.codec.record import record
 from dfs.metaserver.access import own_keys, public
-from dfs.metaserver.access.audit import AuditLog, Denial, Line, describe, describe_temporary
+from dfs.metaserver.access.audit import AuditLog
+from dfs.metaserver.access.audit_changes import BY_NAME, ChangeAuditor, ClientRequest
+from dfs.metaserver.access.audit_fields import (
+    Denial,
+    describe_answer,
+    describe_error,
+    describe_refused_items,
+    describe_temporary,
+)
 from dfs.metaserver.access.decisions import NamedNeed, decide, denied_side_effect
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.temporary_keys import GRACE_MS, TemporaryKeys, check_reach
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.audit import name_of_id
 from dfs.metaserver.tables.principals import without_admin
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
+from dfs.protocol.audit_lines import Line
+from dfs.protocol.errors import (
+    Advice,
+    BadRequest,
+    DFSError,
+    FileNotFound,
+    Forbidden,
+    NotLeader,
+    NotReady,
+    PermissionDenied,
+)
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import Action, Right, table
 from dfs.protocol.messages.folders import top_folder
@@ -41,6 +60,7 @@ from dfs.protocol.rights.actions import action_name
 from dfs.protocol.rights.judge import Principal
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 from dfs.protocol.values import FileId
+from dfs.raft.errors import RaftError
 
 LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
 ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
@@ -48,8 +68,6 @@ NOBODY, OPEN_GUEST = Principal(GUEST), Principal(evolve(GUEST, admin=True))
 UNSIGNED = Principal(GUEST)  # whoever sends a gateway a request without a signature
 LOOKUPS = (m.GetSigningKey, m.GetChosenSigningKey, m.CheckSignature)
 """A gateway asks these for a client whom it does not know yet."""
-OTHER_HALVES = (m.CreateUpload, m.FinishCodedUploads)
-"""Another request of the same upload stands in the audit log."""
 _VERBS = {STAT: "see", ANY: "see", Action.CREATE_BUCKET.value: "create", Action.DELETE_BUCKET.value: "delete"}
 _VERBS |= {right.value: str(right.name).lower() for right in (Right.READ, Right.WRITE, Right.DELETE)}
 
@@ -87,6 +105,7 @@ class Guard:
         self._services, self._audit, self._leading = services, audit, leading
         self._keys, self._temporary = UserKeys(services), TemporaryKeys(services)
         self.guests = GuestList()
+        self.auditor = ChangeAuditor(services, audit)
 
     def secret(self, claim: Claim, token: bytes = b"") -> bytes:
         """
@@ -124,19 +143,31 @@ class Guard:
         row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
+        asked = ClientRequest(request, row, partial(self._sender, peer, caller, request))
+        if row.changes:
+            self.auditor.announce(asked)
         try:
             _check_level(peer, request)
             answer = await self._serve(caller, row, request, handler)
         except (DFSError, CancelledError) as error:
-            if isinstance(error, PermissionDenied) or (row.changes and not isinstance(error, NotLeader)):
-                self._note(peer, caller, row, request, error)
+            if isinstance(error, PermissionDenied) or (row.changes and _is_failure(asked, error)):
+                await self._note_error(peer, caller, asked, error)
             if isinstance(error, PermissionDenied) and not peer.level:  # older clients would retry an unknown error
                 raise Forbidden(error.message, error.hint) from None
             raise
+        finally:
+            if row.changes:
+                self.auditor.forget(asked)
+
         hands_out_users = isinstance(request, m.GetSealedUsers) and isinstance(answer, m.SealedUsers) and answer.piece
-        is_logged = row.changes or hands_out_users or (self._services.config.audit_reads and list(row.needs(request)))
-        if is_logged and not isinstance(request, OTHER_HALVES):
-            self._note(peer, caller, row, request, answer)
+        if type(request) in BY_NAME:
+            if isinstance(answer, m.UploadsGranted):
+                self.auditor.note_grants(asked, answer)
+            for line in describe_refused_items(request, answer):
+                self._audit.note(asked.sender() | await self._with_name(line))
+        elif row.changes or hands_out_users or (self._services.config.audit_reads and list(row.needs(request))):
+            if not asked.is_proposed:
+                self._audit.note(asked.sender() | describe_answer(row, request, answer))
         return answer
 
     async def _serve(self, caller: Caller, row: Rights, request: object, handler: Handler) -> object:
@@ -212,7 +243,8 @@ class Guard:
                 return without_admin(user)
         return user
 
-    def _note(self, peer: PeerInfo, caller: Caller, row: Rights, request: object, outcome: object) -> None:
+    def _sender(self, peer: PeerInfo, caller: Caller, request: object) -> Line:
+        """The fields of the audit log that say who has sent a request."""
         name, owner, facts = peer.user or GUEST.name, self._keys.find(caller.key), caller.gateway and caller.facts
         line: Line = {
             "user": (owner or GUEST).name if caller.gateway else name,
@@ -224,28 +256,59 @@ class Guard:
         }
         if caller.token:
             line |= describe_temporary(caller.token)
-        if caller.key == ANONYMOUS:
-            is_stranger = isinstance(outcome, Exception)
-        elif peer.user and caller.gateway is None:  # it has proven its key, even if that is revoked by now
-            is_stranger = False
-        else:
-            is_stranger = owner is None and (caller.key is not None or self._services.machine.accounts.protected)
-        if isinstance(request, LOOKUPS) and isinstance(outcome, PermissionDenied) and self._is_gateway(caller):
+        return line
+
+    async def _note_error(self, peer: PeerInfo, caller: Caller, asked: ClientRequest, error: Exception) -> None:
+        request = asked.request
+        if isinstance(request, LOOKUPS) and isinstance(error, PermissionDenied) and self._is_gateway(caller):
             if peer.level < 7:  # a newer gateway reports it, with the client's address
                 typed = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
-                line = {"access_key": typed, "gateway": name, "request": "Login", "outcome": "PermissionDenied"}
+                line = {"access_key": typed, "gateway": peer.user, "request": "Login", "outcome": "PermissionDenied"}
                 self._audit.note_refusal(line, is_stranger=True)
-        elif is_stranger and isinstance(outcome, Exception):
-            told = describe(row, request, outcome)
-            self._audit.note_refusal(line | told | {"names": told["names"][:1], "file_ids": (), "arguments": ()}, True)
-        elif isinstance(outcome, PermissionDenied):
-            self._audit.note_refusal(line | describe(row, request, outcome), is_stranger=False)
-        else:
-            self._audit.note(line | describe(row, request, outcome))
+            return
+
+        sender = asked.sender()
+        lines = describe_error(asked.row, request, error)
+        if self._is_stranger(peer, caller):
+            brief = {"names": lines[0]["names"][:1], "file_ids": (), "arguments": ()}
+            self._audit.note_refusal(sender | lines[0] | brief, is_stranger=True)
+            return
+        for each in lines:
+            if isinstance(error, PermissionDenied):
+                self._audit.note_refusal(sender | each, is_stranger=False)
+            else:
+                self._audit.note(sender | await self._with_name(each))
+
+    async def _with_name(self, line: Line) -> Line:
+        """Add the name of the upload or file to a line that has only its id."""
+        if line["names"] or not line["file_ids"]:
+            return line
+        try:
+            name = await self._services.database.look(name_of_id, line["file_ids"][0])
+        except RaftError:  # this member is stopping
+            return line
+        return line | {"names": [name] if name else []}
+
+    def _is_stranger(self, peer: PeerInfo, caller: Caller) -> bool:
+        if caller.key == ANONYMOUS:
+            return True
+        if peer.user and caller.gateway is None:  # it has proven its key, even if that is revoked by now
+            return False
+        is_known = self._keys.find(caller.key) is not None
+        return not is_known and (caller.key is not None or self._services.machine.accounts.protected)
 
     def _is_gateway(self, caller: Caller) -> bool:
         owner = self._keys.find(caller.key)
         return owner is not None and (owner.admin or owner.gateway)
+
+
+def _is_failure(asked: ClientRequest, error: Exception) -> bool:
+    """Whether the audit log may say that a change has failed.  One that is tried again may yet succeed, or has.  An
+    upload whose abort fails may have become a file."""
+    if isinstance(error, NotLeader) or isinstance(asked.request, m.AbortUpload | m.AbortReserved):
+        return False
+    is_final = isinstance(error, DFSError) and error.advice is Advice.FAIL
+    return is_final or not (asked.is_proposed or type(asked.request) in BY_NAME)
 
 
 def _check_level(peer: PeerInfo, request: object) -> None:
@@ -277,6 +340,7 @@ def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
     hint = "`dfs user why` names the statement that decides" if user.has_policies else ASK_ADMIN
     error = Denial(f"permission denied: {user.name} may not {verb} {what}", hint)
     error.actions, error.reason = actions, user.reason(*need)
+    error.subject = name
     return error
 
 

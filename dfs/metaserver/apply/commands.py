@@ -14,12 +14,13 @@ from typing import Annotated, Any, TypeVar, cast
 
 from attrs import fields_dict, frozen
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
 from dfs.metaserver.tables.records import Check, KeyRecord, Short, Walker, WalkRecord
 from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
+from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
@@ -44,6 +45,30 @@ def filled(cls: type[Made], *sources: object, **given: object) -> Made:
     for source in sources:
         given = {name: getattr(source, name) for name in fields_dict(cast(Any, cls)) if hasattr(source, name)} | given
     return cls(**given)
+
+
+@record
+class Writer:
+    """The user who began some of the uploads that a chunk server finishes.  ``fields`` as in Attribution."""
+
+    fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS)]
+    file_ids: Annotated[tuple[U64, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
+class Attribution:
+    """Who asked for a command.  It precedes the command in its entry, and has its outcome recorded in the audit log.
+
+    :ivar fields: see AuditedChange.  The members do not look into it.
+    :ivar is_by_name: the command gets only the lines that its rule adds.  Any other gets one if its rule adds none.
+    :ivar max_length: how many bytes of changes the tables keep.
+    """
+
+    wall_ms: U64
+    max_length: U32
+    is_by_name: bool
+    fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS)]
+    writers: Annotated[tuple[Writer, ...], AtMost(MAX_TOGETHER)] = ()
 
 
 @frozen

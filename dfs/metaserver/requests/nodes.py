@@ -106,7 +106,7 @@ class NodeRequests:
 
         is_repeated = request.change in REMOVALS and entry.life.wish == DesiredState.REMOVE
         if not request.dry_run and not is_repeated:
-            await self._services.database.propose(self._command(leader, number, request), Changed)
+            await self._services.database.propose(self._command(leader, number, request), Changed, request)
             leader.check()
             await leader.run("table changes")
             if request.change is NodeChange.UNDRAIN:  # replicas that are still there may be off the record
@@ -182,7 +182,7 @@ class NodeRequests:
         care = await self._services.database.look(eventlog.care)
         wished = _wished(request, care)
         if wished != (care.balancing, care.threshold) and not request.dry_run:
-            await self._services.database.propose(commands.SetBalancing(*wished), Changed)
+            await self._services.database.propose(commands.SetBalancing(*wished), Changed, request)
             leader.check()
         balancing, threshold = wished
         balance = leader.balance(threshold)

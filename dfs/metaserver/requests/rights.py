@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from dfs.metaserver.access.audit import AuditLog, Line
+from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.decisions import decide
 from dfs.metaserver.access.guard import UNSIGNED
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables.audit import list_changes
 from dfs.protocol import messages as m
+from dfs.protocol.audit_lines import Line
 from dfs.protocol.errors import FileNotFound, PermissionDenied
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
 from dfs.protocol.messages.folders import top_folder
@@ -69,3 +71,7 @@ class RightsRequests:
 
     async def read(self, request: m.ReadAudit) -> m.AuditPage:
         return await self._audit.read(request)
+
+    async def list_changes(self, request: m.ListAuditedChanges) -> m.AuditedChangePage:
+        """It needs no leader, so the log can be read on a bad day too."""
+        return await self._services.database.look(list_changes, request.position)

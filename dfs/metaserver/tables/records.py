@@ -17,6 +17,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.lineage import MAX_RUNS, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
+from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS, GapCause
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
@@ -269,6 +270,7 @@ class RenameRecord:
     after: Name
     progress: FolderRename
     has_own_quota: Annotated[bool, Since(5)] = False  # the quota came along, so it refuses none of the files
+    audit_fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS), Since(8)] = b""  # who asked, for the lines of later steps
 
 
 @frozen
@@ -839,6 +841,9 @@ class Head:
     changes: Annotated[U64, Since(7)] = 0  # see Lineage; 0 until the first run
     changed_ms: Annotated[U64, Since(7)] = 0
     whole_mirrors: Annotated[tuple[MirrorName, ...], AtMost(MAX_WHOLE_MIRRORS), Since(8)] = ()  # each change asks
+    audit_start: Annotated[U64, Since(8)] = 0  # the position of the first row of schema.AUDIT
+    audit_end: Annotated[U64, Since(8)] = 0  # that of the next one
+    audit_gap: Annotated[GapCause, Since(8)] = GapCause.NONE  # since the last row
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

@@ -105,6 +105,7 @@ GROUPS = Table(b"*", "n", Group)  # its name
 IMPORT_NOTES = Table(b"#", "n", ImportNote)  # its subject
 ACCESS = Table(b"a", "", r.AccessRecord)
 NOTIFY_TARGETS = Table(b"@", "", r.NotifyRecord)
+AUDIT = Table(b"$", "Q", bytes)  # position: an encoded AuditedChange, whose length leads to the next position
 
 TABLES = {name: table for name, table in vars().items() if isinstance(table, Table)}
 

@@ -32,6 +32,7 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.table import MARK, Record, Table
 from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.messages.audit import AuditedName
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.users import MAX_GROUPS, Group
 from dfs.protocol.redundancy import Policy
@@ -123,13 +124,19 @@ def _shorthands(table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]
 
 
 class Transaction:
-    """The state as the current command sees it.  ``index`` is that of its log entry."""
+    """The state as the current command sees it.  ``index`` is that of its log entry.
+
+    :ivar audited: what the entry has done to names.  A rule adds to it, and dfs.metaserver.apply.audit records it.
+    :ivar audit_fields: who asked for the entry, or b"" if it does not say so.
+    """
 
     def __init__(self, overlay: Overlay, head: Head) -> None:
         self._overlay = overlay
         self.head = head
         self.index = 0
         self.events: deque[Event] = deque()
+        self.audited: list[AuditedName] = []
+        self.audit_fields = b""
         self.floors: dict[str, int] = {}  # of folders that this command has emptied, and may fill again
         self._stamp = 0
         self._level = 0  # the highest that was found pinned
@@ -138,6 +145,7 @@ class Transaction:
         self._default: FolderRecord | None = None
         self._saved = head
         self._saved_events = 0
+        self._saved_audited = 0
 
     @classmethod
     def for_reading(cls, store: IKeyValueStore) -> Transaction:
@@ -156,6 +164,7 @@ class Transaction:
         self._overlay.mark()
         self._saved = self.head.copied()
         self._saved_events = len(self.events)
+        self._saved_audited = len(self.audited)
 
     def roll_back(self) -> None:
         """Undo the command."""
@@ -165,6 +174,7 @@ class Transaction:
         self.floors.clear()
         while len(self.events) > self._saved_events:
             self.events.pop()
+        del self.audited[self._saved_audited :]
 
     def stamp(self) -> int:
         """The stamp of the change that is being made.  Each :meth:`begin` and :meth:`next_change` starts another."""

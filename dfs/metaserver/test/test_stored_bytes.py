@@ -17,8 +17,8 @@ from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
-from dfs.metaserver.tables import raft_snapshot, schema
-from dfs.metaserver.tables.records import AccountRecord, FolderRecord, Head, KeyRecord, NotifyRecord
+from dfs.metaserver.tables import audit, raft_snapshot, schema
+from dfs.metaserver.tables.records import AccountRecord, FolderRecord, Head, KeyRecord, NotifyRecord, RenameRecord
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, InternalError
@@ -94,7 +94,7 @@ class StoredBytesTests(SynchronousTestCase):
              "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
              "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
              "0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
-             "000000000000000000000000000000000000000000000100016d"),
+             "000000000000000000000000000000000000000000000100016d" + "00" * 17),
             (adding, evolve(sample(adding.layout, False, itertools.count(1)), public_key=b"k"),
              "0100000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
              "000000000000016b"),
@@ -103,6 +103,23 @@ class StoredBytesTests(SynchronousTestCase):
              "0000010002622f"),
         ):  # fmt: skip
             self.assertEqual(codec.decode(bytes.fromhex(golden)), value)
+
+    def test_audit_log(self) -> None:
+        """An entry that says who asked, the row that it leaves, and the new fields at the ends of two records."""
+        attribution = commands.Attribution(1, 2, True, b"{}", (commands.Writer(b"w", (3,)),))
+        plain = table.encode_command(1, commands.NodeDied(1))
+        entry = bytes.fromhex("ff00000021010000000000000001000000020100027b7d000100017700010000000000000003") + plain
+        self.assertEqual(table.with_attribution(attribution, plain), entry)
+        self.assertEqual(table.decode_attribution(entry), attribution)
+        self.assertEqual(table.decode_command(entry), (1, commands.NodeDied(1)))
+
+        change = m.AuditedChange(1, b"{}", (m.AuditedName(m.Effect.RENAMED, "a", 2, "b"),), m.GapCause.RECOVERY)
+        row = "01000000000000000100027b7d000104000161000000000000000200016202"
+        self.assertEqual(audit.CODEC.encode(change).hex(), row)
+        head = Head(bytes(16), audit_start=1, audit_end=2, audit_gap=m.GapCause.NOT_RECORDED)
+        self.assertEqual(schema.HEAD.codec.encode(head)[-19:].hex(), "00000000000000000001000000000000000201")
+        rename = RenameRecord("", "", False, "", m.FolderRename(0, 0, 0, 0), True, b"{}")
+        self.assertEqual(schema.RENAMES.codec.encode(rename)[-5:].hex(), "0100027b7d")
 
     def test_statements(self) -> None:
         """Those of a policy follow the bytes of earlier releases."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import enum
 from typing import Annotated
 
-from dfs.codec.fields import U32, U64, AtMost, Blob, Text
+from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.users import AccessKey, Facts, UserName, Word
 from dfs.protocol.values import Name
@@ -13,6 +14,11 @@ MAX_REASON_TEXT = 1024
 MAX_REPORTED = 64  # kinds of refusals in one report
 AUDIT_PIECES = 8  # of one page, of 65,535 bytes each
 FILE_HEAD = 64
+
+AUDIT_LEVEL = 8  # from which the tables hold the changes
+MAX_AUDIT_FIELDS = 0xFFFF  # bytes of JSON that describe one request
+MAX_AUDITED_NAMES = 32  # in one AuditedChange
+MAX_AUDITED_CHANGES = 512  # in one page
 
 Reason = Annotated[str, Text(MAX_REASON_TEXT)]
 
@@ -67,7 +73,7 @@ class ReportRefusals:
 
 @record
 class ReadAudit:
-    """Read one of a member's two audit logs.  The first request has no ``head``, and each later one repeats the last
+    """Read one of a member's two audit files.  The first request has no ``head``, and each later one repeats the last
     two fields of the page before."""
 
     of_refusals: bool
@@ -77,8 +83,84 @@ class ReadAudit:
 
 @record
 class AuditPage:
-    """The next bytes of the log, or none at its end.  A file is known by its ``head``, since it may be renamed."""
+    """The next bytes of the log, or none at its end.  A file is known by its ``head``, since it may be renamed.
+
+    :ivar unwritten: in the last page, how many lines the disk has refused since it last took one.
+    """
 
     pieces: Annotated[tuple[Annotated[bytes, Blob(0xFFFF)], ...], AtMost(AUDIT_PIECES)]
     head: Annotated[bytes, Blob(FILE_HEAD)]
     offset: U64
+    unwritten: Annotated[U64, Since(8)] = 0
+
+
+class Effect(enum.IntEnum):
+    """What a command did to a name."""
+
+    AS_REQUESTED = 0  # the fields of the request say it.  The name may be empty.
+    STORED = 1
+    DELETED = 2
+    ERASED = 3
+    RENAMED = 4
+
+
+class GapCause(enum.IntEnum):
+    """Why the tables may lack the lines of some changes."""
+
+    NONE = 0
+    NOT_RECORDED = 1  # a member was below AUDIT_LEVEL, or the leader's audit log was off
+    RECOVERY = 2  # the metadata went on from a state that may have lacked changes
+
+
+@record
+class AuditedName:
+    """One line of the audit log.  ``target`` is the new name after a rename."""
+
+    effect: Effect
+    name: Name
+    file_id: U64 = 0
+    target: Name = ""
+
+
+@record
+class AuditedChange:
+    """What one log entry did for one request.
+
+    :ivar fields: a JSON object with the fields that all its lines share, such as the user.
+    :ivar gap: lines may be missing between the change before and this one.
+    """
+
+    wall_ms: U64
+    fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS)]
+    names: Annotated[tuple[AuditedName, ...], AtMost(MAX_AUDITED_NAMES)]
+    gap: GapCause = GapCause.NONE
+
+
+@record
+class PlacedChange:
+    """``position`` counts the bytes of all changes before this one, so it is the same at each member."""
+
+    position: U64
+    change: AuditedChange
+
+
+@record
+class ListAuditedChanges:
+    """Read the changes in a member's tables from a position on.  Any member answers, with what it has applied."""
+
+    position: U64
+
+
+@record
+class AuditedChangePage:
+    """The tables have the changes from ``start`` up to ``end``.
+
+    :ivar following: the position of the next page.
+    :ivar gap: lines may be missing after the last of them.
+    """
+
+    changes: Annotated[tuple[PlacedChange, ...], AtMost(MAX_AUDITED_CHANGES)]
+    following: U64
+    start: U64
+    end: U64
+    gap: GapCause

@@ -124,12 +124,12 @@ class RemovalTests(SynchronousTestCase):
         world, propose, forgotten = World(1), Database.propose, Deferred()
         owner, removals = Owner(world), []
 
-        async def in_this_order(database, command, answer):
+        async def in_this_order(database, command, *arguments):
             if isinstance(command, RemoveNode):
                 removals.append(command.node)
                 if len(removals) == 2:
                     await forgotten
-            result = await propose(database, command, answer)
+            result = await propose(database, command, *arguments)
             if isinstance(command, ForgetReplicas) and not forgotten.called:
                 forgotten.callback(None)
             return result

@@ -8,7 +8,8 @@ from itertools import islice, pairwise
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.access.audit import COUNTING, AuditLog, describe
+from dfs.metaserver.access.audit import COUNTING, RESERVE, AuditLog
+from dfs.metaserver.access.audit_fields import describe
 from dfs.protocol import messages as m
 from dfs.protocol.messages import table
 from dfs.simulation.world.host import World
@@ -83,6 +84,26 @@ class AuditTests(SynchronousTestCase):
         self.assertEqual([after > before for before, after in pairwise(lengths)], [False, True, False, True])
         self.assertEqual(len(self.written().splitlines()), 5)
 
+    def test_full_disk(self):
+        """The space behind the end of the file takes the next lines.  Those beyond it are counted."""
+        self.log = AuditLog(self.world.hosts["meta"].runtime, self.disk, "/data", 64 << 20)
+        self.log.note({"number": 1})
+        self.world.run(2.0)
+        self.disk.volume.foreign = self.disk.space("/data").free
+        self.log.note({"number": 2, "names": ["x" * 100_000]})
+        self.assertEqual([line["number"] for line in self.read(False)], [1, 2])
+
+        self.log.note({"number": 3, "names": ["x" * RESERVE]})
+        self.log.note({"time": "of a copy", "position": 0})
+        self.world.run(2.0)
+        length = self.disk.stat("/data/audit.log").length
+        head = self.ask(m.ReadAudit(False, b"", 0)).head
+        self.assertEqual(self.ask(m.ReadAudit(False, head, length)).unwritten, 1)
+
+        self.disk.volume.foreign = 0
+        self.log.note({"number": 4})
+        self.assertEqual(json.loads(self.written().splitlines()[-1])["left_out"], 1)
+
     def test_torn_line(self):
         """What a crash left of a line spoils no other."""
         self.disk.open("/data/audit.log", create=True).pwrite([b'{"time'], 0)
@@ -99,6 +120,6 @@ class AuditTests(SynchronousTestCase):
             (m.NotifyTarget("http://app/", name="app", token=b"SECRET"), "app ..."),
         ]:
             request = m.ChangeNotifyTarget(m.Operation(bytes(16), 1, 0), target, False)
-            line = describe(table.rights_of(m.ChangeNotifyTarget), request, m.Done())
+            line = describe(table.rights_of(m.ChangeNotifyTarget), request)
             expected = {"text": shown, "is_command": target.is_command, "is_heartbeat": False, "name": target.name}
             self.assertEqual(line["arguments"]["target"], expected)

@@ -50,6 +50,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
+from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.values import ANYTHING, NOTHING, PIECE, FileId, Generation, NodeNumber, Target, file_digest
 
 Done = TypeVar("Done")
@@ -275,6 +276,7 @@ def add_ordinary(
     state.add(schema.FILES, item.file_id, file)
     state.next_change()
     names.link(state, item.file_id, file)
+    state.audited.append(AuditedName(Effect.STORED, upload.name, item.file_id))
     state.head.chunks += 1
     if item.length > PIECE:  # it may have to be coded
         walks.stored(state, item.file_id, file, has_new_chunks=True)

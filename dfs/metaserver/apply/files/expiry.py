@@ -17,6 +17,7 @@ from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Locked, PreconditionFailed
 from dfs.protocol.messages import Done, Expiry
+from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.folders import MAX_FILTER_BYTES
 
 CATCH_UP = 10
@@ -60,6 +61,7 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
         if file and file.state is FileState.LIVE and is_expired(record.expiry, file, _age_ms(state, file, now_ms)):
             state.next_change()
             names.unlink(state, file_id, file)
+            state.audited.append(AuditedName(Effect.DELETED, file.name, file_id))
             count += 1
     return Changed(count)
 
@@ -88,5 +90,6 @@ def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
             is_covered = each.rule is None or covers(command.rules.rules[each.rule], found)
             if is_covered and found.changed_ms == each.changed_ms and (is_lone or not found.is_latest):
                 names.erase(state, each.name, each.version_id)
+                state.audited.append(AuditedName(Effect.ERASED, each.name))
                 count += 1
     return Changed(count)

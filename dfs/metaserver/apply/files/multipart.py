@@ -21,6 +21,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.limits import ERASING_LEVEL
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
+from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.history import Cause
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import APPEND, CHUNK_SIZE, NO_DIGEST, check_name, check_properties, file_digest
@@ -83,6 +84,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         stored = stored._replace(digest=file_digest(b""), extents=0)
     described = evolve(record, properties=command.properties or record.properties)
     file_id = files.take_name(state, files.new_file(described, stored, command.wall_ms), Cause.MULTIPART).file_id
+    state.audited.append(AuditedName(Effect.STORED, record.name, file_id))
     file = state.file(file_id)
     walks.moved(state, file_id)  # its parts may be copied from other folders
     return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)

@@ -20,6 +20,7 @@ from dfs.metaserver.tables.records import RenameRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, Busy, DFSError, FileExists, FileNotFound, FolderNotEmpty
 from dfs.protocol.messages import Done
+from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.files import FileInfo, RenameFile
 from dfs.protocol.messages.folders import FolderRename, RenameFolder, top_folder
 from dfs.protocol.values import check_name
@@ -75,7 +76,8 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
     is_empty &= not quota.has_versions(state, target) or state.folder(target).is_removed
     has_own_quota = is_empty and not command.leaves_settings and settings.copy(state, folder, target)
     progress = FolderRename(state.index, 0, 0, 0)
-    record = _step(state, RenameRecord(folder, target, command.replace, "", progress, has_own_quota))
+    record = RenameRecord(folder, target, command.replace, "", progress, has_own_quota, state.audit_fields)
+    record = _step(state, record)
     if record.progress.number:
         if len(renames) == MAX_RENAMES:
             state.put(schema.RENAMES, min(number for number, each in renames.items() if not each.progress.number), None)
@@ -88,6 +90,7 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
 def continue_rename(state: Transaction, command: ContinueRename) -> Done:
     record = state.get(schema.RENAMES, command.number)
     if record is not None and record.progress.number:
+        state.audit_fields = record.audit_fields
         state.put(schema.RENAMES, command.number, _step(state, record))
     return Done()
 
@@ -105,6 +108,7 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
         try:
             is_marker = target.endswith("/") and state.name(target) and not named_file(state, target)[1].size
             size += _move(state, name, target, record.replace or bool(is_marker), not record.has_own_quota).size
+            state.audited.append(AuditedName(Effect.RENAMED, name, target=target))
             moved += 1
         except DFSError:
             state.roll_back()

@@ -15,6 +15,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileState, NumberRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
+from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
 from dfs.protocol.messages.history import EraseOlderVersion, EraseVersion, MarkDeleted, PurgeFile, Version
 from dfs.protocol.messages.space import TrashCut
@@ -47,6 +48,8 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
             hint="`dfs versions` and `dfs history` show what is kept",
         )
     (names.unlink if file.state is FileState.LIVE else past.purge_early)(state, file_id, file)
+    effect = Effect.DELETED if file.state is FileState.LIVE else Effect.ERASED
+    state.audited.append(AuditedName(effect, file.name, file_id))
     return describe(file_id, file)
 
 

@@ -1,0 +1,54 @@
+"""The lines of the audit log that a recorded change stands for.  Pure."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any
+
+from dfs.protocol.messages import Action, AuditedChange, Effect
+from dfs.protocol.messages.rights import DELETE, GET, PUT, on_name
+from dfs.protocol.rights.actions import action_name
+
+Line = dict[str, Any]
+"""A field that would be empty is left out."""
+
+_ACTIONS = {Effect.STORED: PUT, Effect.DELETED: DELETE, Effect.ERASED: Action.ERASE.value}
+
+
+def time_text(seconds: float) -> str:
+    """A wall time as the lines have it.  These texts sort as the times do."""
+    return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
+
+
+@lru_cache(256)
+def action_text(choices: tuple[int, ...]) -> str:
+    """The field ``action`` of a request that takes one action of each of these choices."""
+    return ",".join(filter(None, dict.fromkeys(map(action_name, choices))))
+
+
+def lines_of(change: AuditedChange, position: int | None) -> list[Line]:
+    """One line for each name.
+
+    :param position: None if the tables do not have the change.
+    """
+    shared: Line = {"time": time_text(change.wall_ms / 1000), **json.loads(change.fields), "outcome": "ok"}
+    if position is not None:
+        shared["position"] = position
+
+    lines = []
+    for each in change.names:
+        line = shared.copy()
+        if each.effect is Effect.RENAMED:
+            line["action"] = action_text((GET, DELETE, PUT))
+            line["names"] = [each.name, each.target]
+        elif each.effect is not Effect.AS_REQUESTED:
+            line.setdefault("action", action_text((on_name(_ACTIONS[each.effect], each.name),)))
+            line["names"] = [each.name]
+        elif each.name and each.name not in line.get("names", ()):
+            line["names"] = [*line.get("names", ()), each.name]
+        if each.file_id:
+            line["file_ids"] = [each.file_id]
+        lines.append(line)
+    return lines
