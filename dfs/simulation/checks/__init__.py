@@ -10,6 +10,7 @@
     walks.py          what a walk over all files would find is marked or has its due time
     claims.py         what Health says is survived, is survived in a copy of the cluster
     free_space.py     how soon a cluster must notice that its disks have room again
+    audit.py          each change has one line in the audit log, and no line is false
     raft.py           the safety properties of Raft
     logs.py           no unexpected failure is logged
 """

@@ -42,6 +42,16 @@ class Kind(enum.Enum):
     REVOCATION = "revocation"
 
 
+AUDITED_AS = {
+    Kind.UPLOAD: "s3:PutObject",
+    Kind.RENAME: "RenameFile",
+    Kind.DELETE: "s3:DeleteObject",
+    Kind.NEW_KEY: "AddKey",
+    Kind.REVOCATION: "RevokeKeys",
+}
+"""The action or request of each kind's line in the audit log."""
+
+
 @frozen
 class ServedState:
     """What a client is shown.

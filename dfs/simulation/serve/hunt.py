@@ -13,6 +13,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.logger import LogEvent
 
+from dfs.client.admin.audit import Gap
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import DEFAULT_COPIES
@@ -181,7 +182,10 @@ class Hunt:
         async with owner.client() as client:
             state = await owner.served_state(client)
             found = await owner.read_all(client)
+            gaps: list[Gap] = []
+            lines = [line async for line in client.users.audit(missed=lambda member, error: None, gap=gaps.append)]
         owner.ledger.check_end(state, found)
+        owner.ledger.check_audit_log(state, lines, admits_gap=any(not gap.member for gap in gaps))
         await self._check_trash()
         self._check_disks()
         if not await owner.store(owner.machines[0], b"last"):

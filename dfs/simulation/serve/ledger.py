@@ -17,9 +17,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
+from dfs.protocol.audit_lines import Line
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import LOST
-from dfs.simulation.serve.changes import Change, Kind, ServedState, StoredFile
+from dfs.simulation.checks.audit import compare_audit, deed_of
+from dfs.simulation.serve.changes import AUDITED_AS, RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import DriveReader, Holdings, gives_chunk, gives_file, is_shut_out, together
 from dfs.simulation.world.host import World
@@ -199,6 +201,36 @@ class Ledger:
         ids = [file.file_id for file in self.files.values() if file.file_id]
         if len(set(ids)) < len(ids):
             self._report("a file id was issued twice")
+
+    def check_audit_log(self, state: ServedState, lines: Iterable[Line], admits_gap: bool) -> None:
+        """Each acknowledged change has one line.  After a recovery each listed file has, or there is a gap."""
+        users = {each.subject for each in self.changes if each.file is None}
+        own = []
+        for told in lines:  # a file is known by the name of its upload
+            line = told | {"names": [name.removesuffix(RENAMED) for name in told.get("names", ())]}
+            action, subject = deed_of(line)
+            if action in AUDITED_AS.values() and (subject in self.files or subject in users):
+                own.append(line)
+
+        is_exact = self.is_whole and not admits_gap
+        if is_exact:
+            applied = together(self._held.values()).applied
+            required = [each for each in self.changes if each in applied or each not in self.thinned]
+        elif admits_gap:
+            required = []
+        else:
+            required = [each for each in self.changes if each.kind is Kind.UPLOAD and state.lists(each.subject)]
+
+        possible = {(AUDITED_AS[kind], user) for user in users for kind in (Kind.NEW_KEY, Kind.REVOCATION)}
+        for file in self.files.values():
+            is_listed = state.lists(file.name)
+            if is_listed or file.may_be_deleted or not is_exact:
+                possible |= {(AUDITED_AS[Kind.UPLOAD], file.name), (AUDITED_AS[Kind.RENAME], file.name)}
+            if file.may_be_deleted and not (is_listed and is_exact):
+                possible.add((AUDITED_AS[Kind.DELETE], file.name))
+
+        for violation in compare_audit(own, [(AUDITED_AS[each.kind], each.subject) for each in required], possible):
+            self._report(violation)
 
     def _check_file(self, name: str, content: bytes | Exception, held: Holdings) -> None:
         file = next((file for file in self.files.values() if file.name in name), None)

@@ -8,6 +8,7 @@ from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
+from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
@@ -51,6 +52,19 @@ class LedgerTests(CheckCase):
         self.do(self.owner.revoke(nas, "user0"))
         kinds = [each.split()[-3] for each in self.erase(nas, ONE, METADATA)]
         self.assertEqual(kinds, ["upload", "rename", "delete", "key", "revocation"])
+
+    def test_audit_log(self):
+        """A line that is missing, doubled or false is found."""
+        self.machine(1)
+        stored = {"action": "s3:PutObject", "names": ["files/00"], "outcome": "ok"}
+        for lines in [stored], [], [stored, stored], [stored, stored | {"action": "s3:DeleteObject"}]:
+            self.owner.ledger.check_audit_log(ServedState(("files/00",), {}, 0), lines, admits_gap=False)
+        expected = [
+            "the audit log lacks s3:PutObject of files/00",
+            "the audit log has s3:PutObject of files/00 2 times",
+            "the audit log has s3:DeleteObject of files/00, which did not happen",
+        ]
+        self.assertEqual(self.hunt.violations, expected)
 
     def test_key(self):
         """A drive without its key holds nothing."""

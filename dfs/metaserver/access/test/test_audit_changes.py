@@ -1,0 +1,220 @@
+"""The lines of changes, and the gaps between them, on a simulated cluster."""
+
+from __future__ import annotations
+
+import json
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.admin.audit import GapKind
+from dfs.client.api import connect
+from dfs.metaserver.access import audit_changes
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.files import rename
+from dfs.protocol import messages as m
+from dfs.protocol.errors import FileNotFound, PermissionDenied, QuotaExceeded
+from dfs.simulation.checks.audit import deed_of
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+PUT, DELETE = "s3:PutObject", "s3:DeleteObject"
+
+
+class ChangeCase(SynchronousTestCase):
+    settings = ClusterSettings()
+
+    def setUp(self):
+        self.world = World(1)
+        self.cluster = SimulatedCluster(self.world, self.settings)
+        self.cluster.start()
+        self.do(self.cluster.wait_ready())
+        self.admin = self.client(self.cluster.login)
+        self.ann = self.client(self.do(self.admin.users.add("ann", "box/:all")))
+
+    def do(self, call):
+        return self.cluster.run(call)
+
+    def client(self, login):
+        host = self.world.host(f"laptop-{login.user}")
+        client = connect(self.cluster.meta_addresses, runtime=host.runtime, disk=host.disk, login=login)
+        return self.do(client.__aenter__())
+
+    def leader(self):
+        return self.do(self.admin.status()).leader
+
+    def services(self):
+        return dict(self.cluster.meta_servers())[self.leader()]._service.services
+
+    def lines(self):
+        """Those about box/.  The gaps are in ``gaps`` afterwards."""
+
+        async def read():
+            lines = self.admin.users.audit(name="box/", missed=lambda *_: None, gap=self.gaps.append)
+            return [line async for line in lines]
+
+        self.gaps = []
+        return self.do(read())
+
+    def told(self):
+        return [(line.get("user"), *deed_of(line), line["outcome"]) for line in self.lines()]
+
+
+class OutcomeTests(ChangeCase):
+    def test_uploads(self):
+        """Each way of uploading gives one line, and one that the quota refuses gives no `ok`."""
+        self.do(self.admin.folders.set_quota("box/", 1 << 20))
+        sizes = {"box/empty": 0, "box/small": 100, "box/medium": 200_000}
+        for name, size in sizes.items():
+            self.do(self.ann.upload(bytes(size), name))
+        self.do(self.ann.upload(pieces(b"a stream"), "box/stream"))
+        self.assertRaises(QuotaExceeded, self.do, self.ann.upload(bytes(1 << 20), "box/long"))
+        self.assertRaises(QuotaExceeded, self.do, self.ann.upload(pieces(bytes(1 << 20)), "box/late"))
+
+        stored = [("ann", PUT, name, "ok") for name in (*sizes, "box/stream")]
+        refused = [("ann", PUT, name, "QuotaExceeded") for name in ("box/long", "box/late")]
+        self.assertEqual(self.told(), stored + refused)
+        self.assertEqual(self.gaps, [])
+
+    def test_batch(self):
+        """Each name of a batch gets its own outcome.  A denial names only what was denied."""
+        self.do(self.ann.upload(b"x", "box/a"))
+        self.delete("box/a", "box/none")
+        self.assertRaises(PermissionDenied, self.delete, "box/b", "other/b")
+        expected = [("ann", DELETE, "box/a", "ok"), ("ann", DELETE, "box/none", FileNotFound.__name__)]
+        self.assertEqual(self.told()[1:], expected)
+
+    def delete(self, *names):
+        files = tuple(m.GetFile(name, None) for name in names)
+        return self.do(self.ann._context.mutate(lambda operation: m.DeleteFiles(operation, files), m.FilesDeleted))
+
+    def test_two_writers(self):
+        """Uploads that are under way together keep their users."""
+        writers = {"box/ann": self.ann, "box/admin": self.admin}
+
+        async def both():
+            await gatherResults([Deferred.fromCoroutine(fs.upload(b"x", name)) for name, fs in writers.items()])
+
+        self.do(both())
+        self.assertCountEqual(self.told(), [("ann", PUT, "box/ann", "ok"), ("admin", PUT, "box/admin", "ok")])
+
+    def test_repeated_operation(self):
+        """A request that is answered from its session adds no line."""
+        self.do(self.ann.upload(b"x", "box/a"))
+        sent = []
+
+        def request(operation):
+            sent.append(m.RenameFile(operation, "box/a", "box/b", False))
+            return sent[0]
+
+        for _ in range(2):
+            self.do(self.ann._context.mutate(request, m.FileInfo))
+        self.assertEqual([line["names"] for line in self.lines()], [["box/a"], ["box/a", "box/b"]])
+
+    def test_folder_rename(self):
+        """The steps that the leader takes by itself have the user too."""
+        self.patch(rename, "STEP", 2)
+        for number in range(5):
+            self.do(self.ann.upload(b"", f"box/a/{number}"))
+        self.do(self.ann.folders.rename("box/a/", "box/b/"))
+        moves = [(line["user"], line["names"]) for line in self.lines() if line["request"] == "RenameFolder"]
+        self.assertEqual(moves, [("ann", [f"box/a/{number}", f"box/b/{number}"]) for number in range(5)])
+
+    def test_copy_in_the_file(self):
+        """Programs that follow audit.log, and older clients, get the same line."""
+        self.do(self.ann.upload(b"x", "box/a"))
+        (line,) = self.lines()
+        written = self.cluster.meta[self.leader()].host.disk.open("/data/audit.log").pread(1 << 20, 0)
+        self.assertIn(line, map(json.loads, written.splitlines()))
+
+    def test_long_request(self):
+        """Fields that do not fit an entry are cut, and the change is made."""
+        self.patch(audit_changes, "MAX_AUDIT_FIELDS", 100)
+        self.do(self.admin.folders.set_quota("box/", 1 << 20))
+        line = self.all_lines()[-1]
+        self.assertEqual((line["request"], line["is_cut"], "arguments" in line), ("SetQuota", True, False))
+
+    def all_lines(self):
+        async def read():
+            return [line async for line in self.admin.users.audit() if "position" in line]
+
+        return self.do(read())
+
+
+class SharedMemoryTests(ChangeCase):
+    settings = ClusterSettings(short_ways=True)
+    test_uploads = OutcomeTests.test_uploads
+
+
+class SurvivalTests(ChangeCase):
+    settings = ClusterSettings(trailing_entries=3, sync_interval=0.1, segment_length=4096)
+
+    def upload(self, *names):
+        for name in names:
+            self.do(self.ann.upload(b"", f"box/{name}"))
+
+    def assert_lines(self, names, gaps):
+        self.assertEqual(self.told(), [("ann", PUT, f"box/{name}", "ok") for name in names])
+        self.assertEqual([gap.kind for gap in self.gaps], gaps)
+
+    def test_snapshot(self):
+        """A member that has caught up by a snapshot gives all lines alone."""
+        late = next(name for name in self.cluster.meta if name != self.leader())
+        self.cluster.meta[late].kill()
+        self.upload(*"abcdefghijklmnopqrstuvwxyz")
+        self.world.run(5.0)
+        self.cluster.meta[late].start()
+        self.world.run(10.0)
+
+        for name, node in self.cluster.meta.items():
+            if name != late:
+                node.kill()
+        self.assert_lines("abcdefghijklmnopqrstuvwxyz", [])
+
+    def test_power_cut(self):
+        """The replay of the log neither loses a line nor doubles one."""
+        self.upload(*"abc")
+        self.world.run(2.0)
+        self.upload(*"def")
+        for node in self.cluster.meta.values():
+            node.crash()
+        for node in self.cluster.meta.values():
+            node.start()
+        self.upload("g")
+        self.assert_lines("abcdefg", [])
+
+    def test_older_member(self):
+        """While entries cannot say who asked, the leader's file has the lines, and the log admits a gap."""
+        self.upload("a")
+        auditor = self.services().database.auditor
+        auditor._has_level = False
+        patch = self.patch(audit_changes, "has_level", lambda identities, level: False)
+        self.upload("b")
+        self.assert_lines("ab", [GapKind.NOT_RECORDED])
+
+        patch.restore()
+        self.upload("c")
+        self.assert_lines("abc", [GapKind.NOT_RECORDED])
+        self.assertLess(self.gaps[0].start, self.gaps[0].end)
+        self.assertEqual(["position" in line for line in self.lines()], [True, False, True])
+
+    def test_recovery(self):
+        """The entry with which a survivor goes on marks a gap."""
+        self.upload("a")
+        self.do(self.services().database.propose(commands.SkipIds(), Changed))
+        self.upload("b")
+        self.assert_lines("ab", [GapKind.RECOVERY])
+
+    def test_size(self):
+        """The tables keep the newest changes.  The file gives the older ones, each once."""
+        services = self.services()
+        services.database.auditor._max_length = 1000
+        self.upload(*"abcdefghijklmnopqrst")
+        head = services.machine.head
+        self.assertTrue(800 < head.audit_end - head.audit_start <= 1000)
+        self.assert_lines("abcdefghijklmnopqrst", [GapKind.DROPPED])
+
+
+async def pieces(content):
+    yield content
