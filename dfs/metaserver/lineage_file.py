@@ -7,6 +7,7 @@ Everything here blocks.
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from functools import partial
 
 from attrs import evolve, frozen
 from twisted.logger import Logger
@@ -16,6 +17,7 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.apply.cluster.lineage import with_run
 from dfs.metaserver.apply.commands import BeginRun
+from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood, decode_command, is_change
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, without_runs
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -84,6 +86,14 @@ def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
         _log.warn("the lineage of the tables could not be recorded: {error}", error=error)
 
 
+def follow(disk: IDisk, folder: str, machine: MetadataMachine) -> None:
+    """Give a member that starts the tallies that it has saved, and keep its file up to date from now on."""
+    if saved := read_file(disk, folder):
+        machine.resume_tallies(saved.tallies)
+    machine.synced = partial(write_file, disk, folder)
+    machine.synced(machine.lineage)
+
+
 def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
     """None if it cannot be known, as in a folder that a release before 0.5.0 has left.
 
@@ -124,5 +134,6 @@ def _after(lineage: Lineage, entry: Entry) -> Lineage:
     if not lineage.has_runs:
         return without_runs(epoch_of(entry.term), entry.index)
     if command is not None and is_change(command):
-        return Lineage(lineage.runs, entry.index, lineage.changes + 1, time_ms, entry.term)
+        # The log does not tell what the change has done, so the tallies stay behind.
+        return Lineage(lineage.runs, entry.index, lineage.changes + 1, time_ms, entry.term, lineage.tallies)
     return evolve(lineage, index=entry.index, term=entry.term)

@@ -132,8 +132,7 @@ class MetaServer(Service):
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
         await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
-        machine.synced = partial(lineage_file.write_file, self._disk, config.folder)
-        await lane.run(machine.synced, machine.lineage)
+        await lane.run(lineage_file.follow, self._disk, config.folder, machine)
         await self._own_tables.prepare(lane, machine)
         self._raft = raft = RaftNode(
             config.raft(),

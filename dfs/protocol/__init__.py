@@ -18,7 +18,7 @@
     errors         one class a code, with its advice to the caller
 
 Each knows only those below it.  Beside them are blocks (a chunk's bytes cut into checksummed blocks), digests
-(of bytes and of inventories), and backup_file and lineage (of the metadata).
+(of bytes and of inventories), and backup_file, lineage and tally (of the metadata).
 ``messages_*`` are the paths of version 0.1.
 doc/internals/protocol.md is the specification; `python tools/reference.py messages` prints the fields.
 """

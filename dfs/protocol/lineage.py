@@ -14,8 +14,9 @@ from typing import Annotated
 from attrs import evolve
 
 from dfs.codec.compile import Codec
-from dfs.codec.fields import U64, AtMost
+from dfs.codec.fields import U64, AtMost, Since
 from dfs.codec.record import record
+from dfs.protocol.tally import Tallies
 
 LINEAGE_LEVEL = 7
 MAX_RUNS = 512
@@ -58,6 +59,7 @@ class Lineage:
 
     :ivar changed_ms: the cluster time of its last change.
     :ivar term: of the entry at ``index``.
+    :ivar tallies: of its latest changes, as far as the member that tells this has counted them.
     """
 
     runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
@@ -65,6 +67,7 @@ class Lineage:
     changes: U64 = 0
     changed_ms: U64 = 0
     term: U64 = 0
+    tallies: Annotated[Tallies, Since(8)] = ()
 
     @property
     def has_runs(self) -> bool:

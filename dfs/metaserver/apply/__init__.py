@@ -8,6 +8,7 @@
     answers       what a command is answered with, as it is remembered
     sessions      answers of each client: a command said again is answered as before
     walks         marks on files, and the places of the leader's walks
+    effects       what each change has done, which a fork shows
     checkpoints   hashes of the state at agreed indexes, to be compared between members
 
 The rules, by what they are about; each gets a Transaction and a command, and returns an answer or refuses::

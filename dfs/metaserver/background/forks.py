@@ -12,8 +12,17 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.walks import first_unfinished
 from dfs.protocol.lineage import Lineage, parting
 from dfs.protocol.messages import Fork, ProblemKind
+from dfs.protocol.tally import Effect, effects_since
 
 MAX_MULTIPARTS = 256  # records that are read for the first id of a run
+EFFECT_WORDS = {
+    Effect.FILE_STORED: "file{s} stored",
+    Effect.FILE_DELETED: "file{s} deleted",
+    Effect.RENAME: "rename{s}",
+    Effect.KEY_ADDED: "key{s} added",
+    Effect.KEY_REVOKED: "key{s} revoked",
+    Effect.OTHER: "other change{s}",
+}
 
 
 async def begin_run(leader: Leader) -> None:
@@ -69,15 +78,29 @@ def sentence(served: Lineage, fork: Fork) -> str:
     if not parted.changes:
         return f"the cluster's history has forked: {what}{_time(', the last at', fork.lineage.changed_at)}"
     return (
-        f"the cluster's history has forked{_time(' at', parted.wall_ms)}: {what}. Since then that side has made "
-        f"{_changes(fork.lineage, parted.changes)}, and the served one {_changes(served, parted.changes)}"
+        f"the cluster's history has forked{_time(' at', parted.wall_ms)}: {what}. "
+        f"Done only on that side: {_own_changes(fork.lineage, served, parted.changes)}. "
+        f"Done only on the served side: {_own_changes(served, fork.lineage, parted.changes)}"
     )
 
 
-def _changes(side: Lineage, shared: int) -> str:
-    if (own := side.changes - shared) < 1:
-        return "none"
-    return f"{own:,} change{'s' * (own > 1)}{_time(' until', side.changed_at)}"
+def _own_changes(side: Lineage, other: Lineage, shared: int) -> str:
+    """What a side has done since the parting.  Changes that no tally covers are only counted."""
+    own = side.changes - shared
+    if own < 1:
+        return "nothing"
+
+    effects, counted = effects_since(shared, side.tallies, other.tallies)
+    parts = [_counted(effects[effect], words) for effect, words in EFFECT_WORDS.items() if effects[effect]]
+    if counted < own:
+        parts.append(_counted(own - counted, "change{s} whose kind was not recorded"))
+    if not parts:
+        parts.append(_counted(own, "request{s} that stored or deleted no file"))
+    return ", ".join(parts) + _time(", until", side.changed_at)
+
+
+def _counted(number: int, words: str) -> str:
+    return f"{number:,} {words.format(s='s' * (number != 1))}"
 
 
 def _time(words: str, wall_ms: int) -> str:

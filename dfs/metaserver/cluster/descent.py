@@ -11,7 +11,7 @@ from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
 from dfs.codec.compile import Codec, Malformed
-from dfs.codec.fields import U64
+from dfs.codec.fields import U64, at_level
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.interfaces import IConnection
@@ -62,6 +62,7 @@ class Descent:
         if self._told.get(connection) != standing:
             status = self._raft.status()
             told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
+            told = at_level(_CODEC.layout, told, connection.peer.level) if told.lineage.tallies else told
             if not connection.send(MARK + _CODEC.encode(told)):
                 return False
             self._told[connection] = standing

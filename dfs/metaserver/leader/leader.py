@@ -60,6 +60,7 @@ from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.security.keys import Spread
+from dfs.protocol.tally import TALLY_LEVEL
 from dfs.protocol.values import GrantKind, NodeState
 from dfs.runtime.rest import Rest
 
@@ -180,6 +181,8 @@ class Leader:
     async def note_witness(self, witness: Fork) -> None:
         """Open a fork if it has changes that the tables lack.  Raises DFSError."""
         machine, witness = self.services.machine, evolve(witness, lineage=witness.lineage.tail())
+        if not self.feature_level.has(TALLY_LEVEL):
+            witness = witness.without_tallies()
         if with_witness(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
             await self.services.database.propose(ReportWitness(witness), Changed)
             self.check()

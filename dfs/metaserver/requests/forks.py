@@ -39,7 +39,7 @@ class ForkRequests:
         led_ms = int(1000 * (now - leader.began)) if leader is not None and leader.loaded else None
         report = m.LineageReport(services.config.node, self._raft().term, machine.lineage, led_ms)
         if not user.admin:
-            return report
+            return evolve(report, lineage=evolve(report.lineage, tallies=()))
         if not set(request.rivals) <= set(members.values()):
             self._rivals = now + RIVALS_LAST, request.rivals
         return evolve(
@@ -58,7 +58,8 @@ class ForkRequests:
 
     async def end(self, request: m.EndForks) -> m.Done:
         leader = self._leading()
-        await self._services.database.propose(request, Changed)
+        ended = tuple(fork.without_tallies() for fork in request.forks)  # they are never shown again
+        await self._services.database.propose(evolve(request, forks=ended), Changed)
         leader.inventories.recovered(self._services.seconds())  # during the fork, ended files counted as unknown
         await leader.run("forks")
         return m.Done()

@@ -36,6 +36,7 @@ from dfs.protocol.messages.audit import AuditedName
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.users import MAX_GROUPS, Group
 from dfs.protocol.redundancy import Policy
+from dfs.protocol.tally import Effect
 
 MAX_EVENTS = 10_000
 MOST_MS = 1 << 62  # of a time that others are added to
@@ -137,6 +138,8 @@ class Transaction:
         self.events: deque[Event] = deque()
         self.audited: list[AuditedName] = []
         self.audit_fields = b""
+        self.effects: list[Effect] = []  # of the present entry; no part of the state
+        self.has_begun_run = False  # the same
         self.floors: dict[str, int] = {}  # of folders that this command has emptied, and may fill again
         self._stamp = 0
         self._level = 0  # the highest that was found pinned
@@ -146,6 +149,7 @@ class Transaction:
         self._saved = head
         self._saved_events = 0
         self._saved_audited = 0
+        self._saved_effects = 0
 
     @classmethod
     def for_reading(cls, store: IKeyValueStore) -> Transaction:
@@ -165,6 +169,7 @@ class Transaction:
         self._saved = self.head.copied()
         self._saved_events = len(self.events)
         self._saved_audited = len(self.audited)
+        self._saved_effects = len(self.effects)
 
     def roll_back(self) -> None:
         """Undo the command."""
@@ -172,6 +177,7 @@ class Transaction:
         self._folder_of = self._default = None
         self.head, self._stamp = self._saved, 0
         self.floors.clear()
+        del self.effects[self._saved_effects :]
         while len(self.events) > self._saved_events:
             self.events.pop()
         del self.audited[self._saved_audited :]

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from attrs import evolve
+
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_META_MEMBERS
@@ -42,6 +44,10 @@ class Fork:
     def weight(self) -> tuple[bool, int, bool]:
         """Of several witnesses of one side, the owner is shown the one with the most."""
         return self.has_member, self.lineage.changes, "/" in self.where
+
+    def without_tallies(self) -> Fork:
+        """The fork as members below TALLY_LEVEL can store it."""
+        return evolve(self, lineage=evolve(self.lineage, tallies=()))
 
     def settles(self, witness: Fork) -> bool:
         """Whether the choice against this fork holds for that witness too.  The positions of one side differ a little
@@ -89,7 +95,7 @@ class GetLineage:
 
 @record
 class LineageReport:
-    """What a member has applied.  Only an admin is told the fields from ``forks`` on.
+    """What a member has applied.  Only an admin is told the tallies, and the fields from ``forks`` on.
 
     :ivar led_ms: for how long it has led; None unless it serves as the leader.
     :ivar overruled: the epochs of the sides that the owner has chosen against.

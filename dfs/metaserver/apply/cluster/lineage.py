@@ -14,6 +14,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
 from dfs.protocol.messages.forks import MAX_FORKS, with_room_for, with_witness
+from dfs.protocol.tally import Tallies
 from dfs.raft.survivor import epoch_of
 
 SKIP = 1 << 30
@@ -24,13 +25,13 @@ def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: 
     return BeginRun(int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % SKIP)
 
 
-def lineage_of(head: Head, runs: tuple[Run, ...]) -> Lineage:
+def lineage_of(head: Head, runs: tuple[Run, ...], tallies: Tallies = ()) -> Lineage:
     """:param runs: may be of a later moment than the head."""
     while runs and runs[-1].index > head.index:
         runs = runs[:-1]
     if not head.changes:
         return without_runs(epoch_of(head.term), head.index)
-    return Lineage(runs, head.index, head.changes, head.changed_ms, head.term)
+    return Lineage(runs, head.index, head.changes, head.changed_ms, head.term, tallies)
 
 
 def with_run(lineage: Lineage, command: BeginRun, index: int) -> Lineage:

@@ -40,6 +40,7 @@ from dfs.protocol.messages.users import (
     MAX_USERS,
     is_user_name,
 )
+from dfs.protocol.tally import Effect
 
 
 def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
@@ -234,6 +235,7 @@ def _end_own_policy(state: Transaction, key: KeyRecord) -> None:
 def end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
     for each in ended:
         _end_own_policy(state, each)
+        state.effects.append(Effect.KEY_REVOKED)
     state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
     revoked = (*state.access().revoked, *(key.info.number for key in ended))
     state.put(schema.ACCESS, evolve(state.access(), revoked=revoked[-MAX_REVOKED:]))

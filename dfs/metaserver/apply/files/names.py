@@ -19,6 +19,7 @@ from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
 from dfs.protocol.errors import Fenced
 from dfs.protocol.messages.history import Cause, ChangeKind, Version
+from dfs.protocol.tally import Effect
 from dfs.protocol.values import Provenance
 
 COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves nothing.
@@ -66,11 +67,13 @@ def link(
     if state.has_level(5):
         file = locks.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
+    state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_STORED)
     return _give_name(state, file_id, file, checks_quota and not is_restoring, _unless_imported(cause, coming))
 
 
 def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenance | None = None) -> Version:
     """The file is deleted: it loses its name and joins the past.  Returns what :func:`vacate` does."""
+    state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_DELETED)
     _take_name(state, file)
     past.keep(state, file_id, file, versions.outlives(state, file, coming))
     return vacate(state, file.name, file, coming)

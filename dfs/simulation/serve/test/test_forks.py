@@ -3,6 +3,8 @@
 from contextlib import closing
 from itertools import product
 
+from attrs import evolve
+
 from dfs.chunkserver.reports.members import Reporters
 from dfs.metaserver import lineage_file
 from dfs.metaserver.apply.answers import Changed
@@ -77,7 +79,8 @@ class PutBackTests(ForkCase):
         nas = self.two_of_three_put_back()
         (problem,) = self.do(self.owner.health()).problems
         self.assertIn(f"{nas.host.ip}:/mnt/3/{SET_ASIDE} holds changes", problem.effect)
-        self.assertRegex(problem.sentence, r"forked at 2023-11-14 .* has made 2 changes until .* served one 1 change")
+        self.assertIn("forked at 2023-11-14", problem.summary)
+        self.assertRegex(problem.effect, r"that side: .*, until .* served side: 1 file stored, until")
         self.assertEqual(self.names(), ["files/00", "files/02"])
         self.finish()
         self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
@@ -502,7 +505,8 @@ class PutBackTests(ForkCase):
         nas.cut_power()
         files, folder = nas.drives[ONE].files, f"{ROOT}/{METADATA}"
         self.assertLess(lineage_file.read_file(files, folder).changes, served.changes)
-        self.assertEqual(lineage_file.read_member(files, folder).committed, served)
+        committed = lineage_file.read_member(files, folder).committed
+        self.assertEqual(evolve(committed, tallies=served.tallies), served)
 
 
 class LentTests(ForkCase):
