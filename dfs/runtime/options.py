@@ -209,7 +209,7 @@ GATEWAY_MEMORY: Setting[int] = Setting(
     "DFS_GATEWAY_MEMORY",
     size(LEAST_GATEWAY_MEMORY, 1 << 40),
     "512MiB",
-    "Most memory that all transfers of a gateway hold together.",
+    "Most memory that all transfers of a gateway hold together, besides a reserve of 8 MiB for short uploads.",
 )
 MOVE_RATE: Setting[int] = Setting(
     "DFS_MOVE_RATE", size(0, 1 << 50), "0", "Bytes per second for all repairs and moves together; 0 is no limit."
