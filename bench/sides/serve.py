@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import compileall
 import json
 import os
+import re
 from collections.abc import Sequence
 from typing import Any
 
+import dfs
 from bench.sides.side import Side
 from dfs.serve.members import VOTERS
 from dfs.test.harness import Process, require
@@ -24,6 +27,8 @@ class Dfs(Side):
         self.cluster.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
 
     def start(self, is_new: bool) -> None:
+        if is_new:  # as an installation has it: a process that compiles its modules keeps several MiB more
+            compileall.compile_dir(os.path.dirname(dfs.__file__), quiet=1, rx=re.compile("/test/|/simulation/"))
         self.launch(is_new)
         self.until(self.is_whole)
 
