@@ -21,6 +21,7 @@ from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.container import has_private_network
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.memory import release_freed_memory
 from dfs.serve import labels, mounts
 from dfs.serve.machine import Machine
 from dfs.serve.outage_report import STUCK_AFTER
@@ -83,6 +84,7 @@ class Announcer:
         if health is None:
             return False
         self._print(view, health)
+        release_freed_memory()  # of the start; the servers' processes do that whenever they are idle
         return True
 
     async def _note_transient_disks(self) -> bool:

@@ -10,6 +10,7 @@ The buffers are shared by all connections of a process.
 
 from __future__ import annotations
 
+import mmap
 from collections import deque
 
 from dfs.protocol.values import BLOCK
@@ -73,5 +74,6 @@ class Buffers:
 BUFFERS = Buffers()
 """Those of this process."""
 
-WASTE = memoryview(bytearray(BLOCK))
-"""Where blocks are received that nobody wants: any number at the same time, for nobody looks at it."""
+WASTE = memoryview(mmap.mmap(-1, BLOCK, access=mmap.ACCESS_COPY))
+"""Where blocks are received that nobody wants: any number at the same time, for nobody looks at it.
+It is a mapping, which takes no memory until that happens."""
