@@ -24,6 +24,9 @@ _log = Logger()
 ROUNDING = 1e-6
 """Of an interval."""
 
+IDLE_TEMPO = 3
+"""What slows down in an idle process falls due at multiples of so many seconds, like the chunk servers' heartbeats."""
+
 
 def until_next(now: float, interval: float) -> float:
     """Seconds to the next whole multiple of the interval, at which the other timers of the process are due too."""
@@ -79,10 +82,13 @@ class Ticker:
             self._loop.stop()
 
     def rest(self, intervals: int) -> None:
-        """From now on, tick every ``intervals`` intervals, counted from the last tick."""
+        """From now on, tick every ``intervals`` intervals, counted from the last tick.
+
+        A ticker that counts seconds ticks at the clock's multiples of ``intervals``, so its first rest may be shorter.
+        """
         self._rest = intervals
         passed = int((self._clock.seconds() - self._began) / self.interval + ROUNDING)
-        if self._loop.call is not None and max(self._done + intervals, passed + 1) < self._set_for:  # never later
+        if self._loop.call is not None and max(self._end_of_rest(), passed + 1) < self._set_for:  # never later
             self._loop.interval = self._until_next()
             self._loop.reset()
 
@@ -114,8 +120,13 @@ class Ticker:
     def _until_next(self) -> float:
         """Seconds to the end of the interval that the next call is for."""
         since = self._clock.seconds() - self._began
-        self._set_for = max(self._done + self._rest, int(since / self.interval + ROUNDING) + 1)
+        self._set_for = max(self._end_of_rest(), int(since / self.interval + ROUNDING) + 1)
         return self._set_for * self.interval - since
+
+    def _end_of_rest(self) -> int:
+        """The interval with which the present rest ends."""
+        end = self._done + self._rest
+        return end - int(self._began + end) % self._rest if self.interval == 1 else end
 
     def _loop_failed(self, failure: object) -> None:
         _log.critical("{name}: the loop ended: {failure}", name=self.name, failure=failure)

@@ -20,6 +20,7 @@ from dfs.client.health import Health
 from dfs.client.health.facts import Facts
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import layout_of
+from dfs.client.health.room import used_space
 from dfs.protocol.messages import (
     Authority,
     Backups,
@@ -33,6 +34,7 @@ from dfs.protocol.messages import (
     GetMetrics,
     GetNotifications,
     GetOverview,
+    GetRedundancy,
     GetSafety,
     GetSpace,
     GetStatus,
@@ -47,6 +49,7 @@ from dfs.protocol.messages import (
     PollNotifications,
     PollWithoutLeader,
     RecordSpace,
+    Redundancy,
     ReportDisks,
     ReportGateway,
     ReportWitness,
@@ -59,6 +62,7 @@ from dfs.protocol.messages import (
     Usage,
 )
 from dfs.protocol.messages.metrics import UploadLoad
+from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline
@@ -186,6 +190,14 @@ class Monitor:
     async def trends(self) -> Trends:
         """The used space of the last 30 days, and the gateways' traffic of the last hour."""
         return await self._context.ask(GetTrends(), Trends)
+
+    async def used_space(self) -> int | None:
+        """For gateways: the bytes of a sample.  None while a disk is silent, or the leader counts what is missing."""
+        healing = await self._context.ask(GetRedundancy(), Redundancy)
+        status = await self._context.ask(GetStatus(), Status)
+        layout = layout_of(status, [status])
+        is_counted = status.node == status.leader and not healing.counting and layout.has_all_reports
+        return used_space(layout, healing.bytes) if is_counted and not layout.in_state(NodeState.SUSPECT) else None
 
     async def record_space(self, sample: SpaceSample) -> None:
         """For gateways: add a sample to :meth:`trends`, unless its hour has one."""

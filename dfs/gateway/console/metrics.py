@@ -17,7 +17,6 @@ from twisted.logger import Logger
 
 from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import DFSError
-from dfs.client.health.room import used_space
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
@@ -31,7 +30,7 @@ from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
 from dfs.runtime.ticker import Ticker
 
-REPEAT_AFTER = IDLE_REPORT_INTERVAL - REPORT_INTERVAL / 2  # half a tick early, or the tick that is due could miss it
+IDLE_TICKS = round(IDLE_REPORT_INTERVAL / REPORT_INTERVAL)
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
 SPACE_WAIT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
 FAREWELL = 1.0  # seconds that a stop waits for the leader
@@ -48,8 +47,7 @@ class Reporter:
         self._reporting: Deferred[None] | None = None
         self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
         self._ticker = Ticker(services.runtime.reactor, REPORT_INTERVAL, self._tick, "metrics")
-        self._delivered: ReportGateway | None = None  # the last one that the leader has, without its uptime
-        self._delivered_at = 0.0
+        self._latest: ReportGateway | None = None  # without its uptime; None once it is known to be outdated
         self._proxies = UnknownProxies(services.runtime.reactor.seconds)
         self._waits = UploadWaits(services.runtime.reactor.seconds, services.ledger)
         services.observers += [self._count, self._proxies.observe]
@@ -75,6 +73,8 @@ class Reporter:
                 await within(self._services, FAREWELL, self._report(stopping=True))
 
     def _count(self, exchange: Exchange) -> None:
+        if self._latest is not None:
+            self._wake()
         if not exchange.operation:  # the console's own pages
             return
         code = exchange.error or (str(exchange.status) if exchange.status >= 400 else "")
@@ -85,40 +85,48 @@ class Reporter:
         if exchange.operation == "GetObject" and not code:
             self._first_byte.add(exchange.first_byte)
 
+    def _wake(self) -> None:
+        """The leader lacks something, so the next report comes after the usual interval."""
+        self._latest = None
+        self._ticker.rest(1)
+
     def _tick(self, _ticks: int) -> None:
         if self._reporting is None or self._reporting.called:
             reporting = Deferred.fromCoroutine(self._report())
             self._reporting = reporting.addErrback(lambda failure: _log.failure("a report of metrics failed", failure))
 
     async def _report(self, stopping: bool = False) -> None:
-        with suppress(DFSError, CancelledError):  # the counters go on, and the next report has them
-            metrics = evolve(
-                self._counters.metrics(self._received, self._sent),
-                in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
-                first_byte=self._first_byte.histogram("GetObject"),
-            )
-            report = ReportGateway(
-                self.name,
-                self._url,
-                metrics,
-                stopping,
-                self._local_url,
-                self._outages(),
-                platform(),
-                self._proxies.recent(),
-                self._waits.sample(),
-            )
-            news = evolve(report, metrics=evolve(metrics, uptime_ms=0))
-            now = self._services.runtime.reactor.seconds()
-            if news == self._delivered and now - self._delivered_at < REPEAT_AFTER:
-                return
+        report = self._figures(stopping)
+        news = evolve(report, metrics=evolve(report.metrics, uptime_ms=0))
+        is_idle = news == self._latest and not report.metrics.in_flight
+        self._ticker.rest(IDLE_TICKS if is_idle else 1)
+        self._latest = news
 
+        try:
             monitor = (await self._services.client()).monitor
             await monitor.report(report)
-            self._delivered = news
-            self._delivered_at = now
             if not stopping:
                 await within(self._services, SPACE_WAIT, self._record_space(monitor))
+        except (DFSError, CancelledError):  # the counters go on, and the next report has them
+            self._wake()
+
+    def _figures(self, stopping: bool) -> ReportGateway:
+        metrics = evolve(
+            self._counters.metrics(self._received, self._sent),
+            in_flight=self._services.in_flight + self._services.ledger[Column.REQUESTS].elsewhere,
+            first_byte=self._first_byte.histogram("GetObject"),
+        )
+        return ReportGateway(
+            self.name,
+            self._url,
+            metrics,
+            stopping,
+            self._local_url,
+            self._outages(),
+            platform(),
+            self._proxies.recent(),
+            self._waits.sample(),
+        )
 
     async def _record_space(self, monitor: Monitor) -> None:
         """Record the used space once an hour.  Raises DFSError."""
@@ -127,7 +135,7 @@ class Reporter:
         if hour == self._sampled_hour or runtime.reactor.seconds() < self._next_sample:
             return
         self._next_sample = runtime.reactor.seconds() + SPACE_INTERVAL
-        health = await monitor.health(counts=False)
-        if health.healing and health.is_complete:
-            await monitor.record_space(SpaceSample(hour, used_space(health.layout, health.healing.bytes)))
+        used = await monitor.used_space()
+        if used is not None:
+            await monitor.record_space(SpaceSample(hour, used))
             self._sampled_hour = hour

@@ -25,9 +25,11 @@ from dfs.gateway.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
 from dfs.runtime.errors import SettingError
-from dfs.runtime.ticker import until_next
+from dfs.runtime.ticker import IDLE_TEMPO, until_next
 
 INTERVAL = 2.0
+IDLE_AFTER = 30.0  # seconds without any target, after which the leader is asked only each IDLE_INTERVAL
+IDLE_INTERVAL = 2 * IDLE_TEMPO
 WAIT = 5.0
 LOOK_WAIT = 10.0  # a slow leader is no outage
 RETRY = 30.0
@@ -79,6 +81,7 @@ class Notifier:
         self._problems = Problems()
         self._owed_by_sender: list[Notice] = []  # empty while this gateway is the sender
         self._test = 0
+        self._had_target_at = self._reactor.seconds()
         self._events = Sender(services.runtime, services.client, connect, self._note_failure)
         self._running: Deferred[None] | None = None
 
@@ -105,7 +108,13 @@ class Notifier:
                     raise
                 except Exception:  # noqa: BLE001 - one bad round must not end all notifications
                     _log.failure("looking for problems failed")
-                await pause(self._reactor, until_next(self._reactor.seconds(), INTERVAL))
+                await pause(self._reactor, self._until_next_round())
+
+    def _until_next_round(self) -> float:
+        now = self._reactor.seconds()
+        if self._outboxes:
+            self._had_target_at = now
+        return until_next(now, IDLE_INTERVAL if now - self._had_target_at >= IDLE_AFTER else INTERVAL)
 
     async def _round(self) -> None:
         try:

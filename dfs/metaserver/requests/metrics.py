@@ -141,7 +141,7 @@ class MetricsRequests:
         """The sample waits in memory until the disks are awake anyway."""
         leader = self._leading()
         leader.space_samples.append(request.sample)
-        leader.wake("space samples")
+        leader.periodic["space samples"].wake()  # alone: the other jobs of an idle leader have no work from it
         return Done()
 
     async def trends(self, _: GetTrends) -> Trends:

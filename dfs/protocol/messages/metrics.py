@@ -21,7 +21,7 @@ MAX_PROXIES = 4
 
 REPORT_INTERVAL = 1.0
 """Seconds between the reports of a gateway whose figures change."""
-IDLE_REPORT_INTERVAL = 4.0
+IDLE_REPORT_INTERVAL = 6.0
 """The same while they do not."""
 
 Word = Annotated[str, Text(64)]

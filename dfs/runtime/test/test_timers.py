@@ -76,7 +76,7 @@ class TickerTests(SynchronousTestCase):
 
 
     def test_rest(self) -> None:
-        """One that rests wakes the process seldom, and no interval is lost; it may be called for sooner."""
+        """One that rests ticks at the clock's multiples, and no interval is lost; it may be called for sooner."""
 
         def body(ticks: int) -> None:
             self.ticks.append(ticks)
@@ -85,11 +85,11 @@ class TickerTests(SynchronousTestCase):
         ticker = Ticker(self.clock, 1.0, body)
         ticker.start()
         self.clock.pump([1.0] * 7)
-        self.assertEqual(self.ticks, [1, 3, 3])
-        self.clock.advance(1.5)
+        self.assertEqual(self.ticks, [1, 2, 3])
+        self.clock.advance(0.5)
         ticker.rest(1)
         self.clock.advance(0.5)
-        self.assertEqual(self.ticks, [1, 3, 3, 2])
+        self.assertEqual(self.ticks, [1, 2, 3, 2])
 
     def test_poll(self) -> None:
         """Asked in between, it tells what went by, once."""
@@ -100,8 +100,8 @@ class TickerTests(SynchronousTestCase):
         self.ticker.poll()
         self.ticker.poll()
         self.assertEqual(self.ticks, [1, 2])
-        self.clock.advance(2)
-        self.assertEqual(self.ticks, [1, 2, 2])
+        self.clock.advance(1)
+        self.assertEqual(self.ticks, [1, 2, 1])
 
 
 class LateTickerTests(SynchronousTestCase):

@@ -25,4 +25,4 @@ class AskingTests(SynchronousTestCase):
         reporters.start()
         clock.pump([1] * 20)
         reporters.stop()
-        self.assertEqual(asked, [1, 6, 11, 12, 13, 18])
+        self.assertEqual(asked, [1, 5, 10, 11, 12, 13, 15, 20])
