@@ -176,6 +176,8 @@ class MetaServer(Service):
         self._peers.start(identity)
         self._growth.start(lane, machine)
         service.keys.exchange.start()
+        upkeep = service.status, services.clock, self._disk_space, self._growth  # none of them finds a failure
+        raft.rest_while_quiescent([each.ticker for each in upkeep])
         _log.info("{node} listens at {listen}", node=config.node, listen=config.listen)
         self._watching = raft.when_removed().addCallback(self._removed)
         self.ready.callback(None)

@@ -14,7 +14,7 @@ from typing import Any
 
 from attrs import frozen
 
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.ticker import IDLE_TEMPO, Ticker
 
 QUIESCE_AFTER = 3.0
 """Seconds without work.  By then the followers have applied everything, and the log has its commit marker."""
@@ -39,10 +39,12 @@ class Quiescence:
     :param ticker: of the member's ticks.
     :param upkeep: is called at each CHECK_INTERVAL in their place, with the seconds that have passed.
     :ivar is_quiescent: the ticks have stopped.
+    :ivar resting: other tickers of the member, of one second each.  They slow down to IDLE_TEMPO meanwhile.
     """
 
     def __init__(self, reactor: Any, ticker: Ticker, upkeep: Callable[[float], None]) -> None:
         self.is_quiescent = False
+        self.resting: Sequence[Ticker] = ()
         self._reactor = reactor
         self._ticker = ticker
         self._upkeep = upkeep
@@ -91,6 +93,8 @@ class Quiescence:
         self._checked_at = self._reactor.seconds()
         self._ticker.stop()
         self._checker.start()
+        for each in self.resting:
+            each.rest(IDLE_TEMPO)
 
     def _resume(self) -> None:
         self._worked_at = self._reactor.seconds()
@@ -100,6 +104,8 @@ class Quiescence:
             self._checker.stop()
             if not self._has_stopped:
                 self._ticker.start()
+            for each in self.resting:
+                each.rest(1)
 
     def _resume_others(self, group: Sequence[Quiescence]) -> None:
         for each in group:

@@ -58,7 +58,7 @@ class BranchTracker:
         return served if served is not None and epoch_of(served.term) == self._machine.config.epoch else None
 
     def note_leader(self) -> None:
-        """The leader of the latest round has answered again."""
+        """The leader of the latest round still leads, as far as is known."""
         self._led_at = self._now()
 
     def lose_leader(self) -> None:

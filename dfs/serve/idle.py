@@ -1,8 +1,9 @@
 """While nothing changes, `dfs serve` only checks that this is still so (doc/adr/idle-servers.md).
 
 A round of the reconciler takes a dozen requests, and a look at a disk reads and decodes its files.  Both follow from
-little: the disks' files, the servers that run, and the leader's log and its opinion of the chunk servers.  Those are
-checked as often as the full work would be done, and the first difference brings the full work back.
+little: the disks' files, the servers that run, and the leader's log and its opinion of the chunk servers.  The
+first difference in those brings the full work back.  Disks and servers are checked as often as before.  The leader is
+asked less often, because it deals with failures by itself, and the reconciler acts only on those that last.
 
 It holds only for a healthy cluster whose members are all on this machine.  Otherwise rounds also measure how long
 something has been wrong, or look for what only other machines know.
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.ticker import IDLE_TEMPO, until_next
 from dfs.serve.cluster_status import ClusterStatus
 from dfs.serve.machine import Machine
 from dfs.serve.reconciler import Reconciler
@@ -20,8 +22,12 @@ from dfs.serve.servers import Servers
 IDLE_AFTER = 10.0
 """Seconds for which the rounds must have found the same."""
 
-ROUND_INTERVAL = 15.0
-"""Seconds after which a round is made all the same, for what falls due by time.  The leader keeps its report for 30."""
+ASK_INTERVAL = 2 * IDLE_TEMPO
+"""Seconds between the questions to the leader."""
+
+MIN_ROUND_INTERVAL = 15.0
+MAX_ROUND_INTERVAL = 45.0  # the leader keeps a round's report for 60
+"""A round is made all the same, for what falls due by time: after as many seconds as nothing had changed before."""
 
 
 class IdleWatch:
@@ -35,20 +41,22 @@ class IdleWatch:
         self._seconds = runtime.reactor.seconds
         self._local: object = None
         self._cluster: object = None
-        self._same_since = self._round_at = self._seconds()
+        self._same_since = self._round_due = self._question_due = self._seconds()
 
     def note_round(self) -> None:
         """A round has ended, after the start was announced."""
         status = self._reconciler.status
         local = self._local_state()
         cluster = _summary(status) if status and self._is_healthy(status) else None
-        self._round_at = self._seconds()
+        now = self._seconds()
         if cluster is None or (local, cluster) != (self._local, self._cluster):
-            self._same_since = self._round_at
+            self._same_since = now
 
         self._local = local
         self._cluster = cluster
-        self.is_idle = self._round_at - self._same_since >= IDLE_AFTER
+        same_for = now - self._same_since
+        self.is_idle = same_for >= IDLE_AFTER
+        self._round_due = now + min(max(MIN_ROUND_INTERVAL, same_for), MAX_ROUND_INTERVAL)
 
     def check_machine(self) -> bool:
         """Returns whether the disks and the servers need no poll.  Raises LauncherGone."""
@@ -62,11 +70,16 @@ class IdleWatch:
 
     async def check_cluster(self) -> bool:
         """Returns whether the next round can be left out."""
-        if self.is_idle:
-            is_due = self._seconds() - self._round_at >= ROUND_INTERVAL
-            status = None if is_due else await self._reconciler.confirm_leader()
+        now = self._seconds()
+        if now >= self._round_due:
+            self.is_idle = False
+        if self.is_idle and now >= self._question_due:
+            self._question_due = now + until_next(now, ASK_INTERVAL)
+            status = await self._reconciler.confirm_leader()
             if status is None or _summary(status) != self._cluster:
                 self.is_idle = False
+        if self.is_idle:
+            self._reconciler.note_leader()
         return self.is_idle
 
     def _local_state(self) -> object:

@@ -322,12 +322,12 @@ class Reconciler:
             status = status_of(await deadline(asking, CONFIRM_TIMEOUT, self._runtime.reactor))
         except (DFSError, DeadlineExceeded):  # the round that follows finds out why
             return None
-        if status.leader != known.leader:
-            return None
+        return status if status.leader == known.leader else None
 
+    def note_leader(self) -> None:
+        """Between two rounds: nothing says that the latest leader is gone, so no time without one has begun."""
         self.wait_for_leader()
         self.branches.note_leader()
-        return status
 
     async def served_now(self) -> LineageReport:
         """Ask the leader of the latest round what it serves.  Raises DFSError."""

@@ -153,7 +153,7 @@ class Reporters:
             cluster_time=lambda: clock.now_ms(runtime.reactor.seconds()),
         )
         link.startService()
-        self._contacts[address] = contact = _Contact(link, Reporter(self._status, link, self._refused))
+        self._contacts[address] = contact = _Contact(link, Reporter(self._status, link, self._refused, self.kick))
         if self._started:
             contact.reporter.start()
 

@@ -10,6 +10,7 @@ Database.propose and Jobs.due, and the round that meets the refusal is tried aga
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
@@ -49,6 +50,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.errors import RaftError
+from dfs.runtime.ticker import IDLE_TEMPO
 
 _log = Logger()
 
@@ -93,8 +95,14 @@ JOBS: dict[str, tuple[float, Round]] = {
     "pace": (1.0, housekeeping.set_pace),
 }
 
-WATCHING = ("failure detector", "disk space", "pace")
-"""The jobs that notice what no command or request tells.  The pace does not slow them down."""
+WATCHING = ("failure detector", "disk space")
+"""The jobs that notice failures, of which no command or request tells.  The pace does not slow them down."""
+
+MAX_INTERVALS = {
+    "cluster time": IDLE_TEMPO,  # a round must fall into own_disk.AWAKE after each probe
+    "pace": IDLE_TEMPO,  # it speeds the others up when one of them has found work
+}
+"""Seconds, for the jobs that may not slow down as far as the others."""
 
 
 class Leadership:
@@ -110,7 +118,9 @@ class Leadership:
             name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
             for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
         }
-        self.leader.pace.jobs = [job for name, job in self.leader.periodic.items() if name not in WATCHING]
+        self.leader.pace.jobs = {
+            job: MAX_INTERVALS.get(name, math.inf) for name, job in self.leader.periodic.items() if name not in WATCHING
+        }
         self._loading: Deferred[None] | None = None
 
     def start(self) -> None:
@@ -122,7 +132,7 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        self.leader.pace.jobs = ()  # the database keeps the pace, and must not keep the leader
+        self.leader.pace.jobs = {}  # the database keeps the pace, and must not keep the leader
         kinds = *feed_readers.KINDS, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
         for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
             self.leader.services.alarms.replace(kind, {})  # the next leader raises its own

@@ -11,7 +11,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
 
-REPORT_LASTS = 30.0  # seconds for which a report of `dfs serve` counts
+REPORT_LASTS = 60.0  # seconds for which a report of `dfs serve` counts; an idle one reports seldom
 
 
 async def round(leader: Leader) -> bool:

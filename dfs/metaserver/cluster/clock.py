@@ -85,17 +85,17 @@ class Timekeeper:
     ) -> None:
         self._seconds, self._machine, self._raft, self._peers = reactor.seconds, machine, raft, peers
         self._clock = ClusterClock(self._seconds())
-        self._ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
+        self.ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
         self._told_term, self._told_at = 0, 0.0
         self._asking: Deferred[None] | None = None
         self.is_held: Callable[[], bool] = lambda: False
 
     def start(self) -> None:
-        self._ticker.start(now=True)
+        self.ticker.start(now=True)
 
     def stop(self) -> None:
         """Stop the ticker.  Idempotent."""
-        self._ticker.stop()
+        self.ticker.stop()
 
     def now_ms(self) -> int:
         """Cluster time.  Within one leadership it never goes back."""

@@ -52,7 +52,7 @@ class DiskSpace:
         self.node, self.tables, self.is_short, self.is_tight = config.node, 0, False, False
         self._disk, self._folder, self._alarms = disk, config.folder, alarms
         self._marks: MarksOf = config.marks
-        self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
+        self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
         self._looking: Deferred[None] | None = None
         self._is_running = False
         self._space: Space | None = None  # at the last look
@@ -62,11 +62,11 @@ class DiskSpace:
         """:param lane: that of the tables."""
         self._lane, self._machine, self._raft, self._is_running = lane, machine, raft, True
         raft.allow_backlog(self._backlog)
-        self._ticker.start(now=True)
+        self.ticker.start(now=True)
 
     def stop(self) -> None:
         """Stop watching the disk.  Idempotent."""
-        self._ticker.stop()
+        self.ticker.stop()
         self._is_running = False
 
     @property

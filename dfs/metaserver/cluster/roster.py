@@ -34,11 +34,13 @@ class ChunkServerEntry:
     What is known about one chunk server.  ``heard`` is monotonic seconds, None before its first heartbeat to this
     process; ``promised`` counts the transfers that it was given since, and ``promised_bytes`` what they will take.
     ``trouble``: why its disk is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat.
+    ``pause``: the seconds after ``heard`` in which it was told to send no heartbeat.
     """
 
     record: NodeRecord
     life: NodeAdminRecord = field(factory=NodeAdminRecord)
     heard: float | None = None
+    pause: float = 0.0
     total: int = 0
     available: int = 0
     is_freeing: bool = False
@@ -187,13 +189,17 @@ class Roster:
             entry.heard, entry.total, entry.available = now, request.total, request.available or 0
             entry.promised = entry.promised_bytes = 0
 
-    def beat(self, beat: Heartbeat, now: float) -> None:
-        """Update a node's entry from its heartbeat."""
+    def beat(self, beat: Heartbeat, now: float, pause: float = 0.0) -> None:
+        """Update a node's entry from its heartbeat.
+
+        :param pause: so many seconds of silence are asked of it, and do not count against it.
+        """
         entry = self._entries.get(beat.node)
         if entry is None or entry.record.incarnation != beat.incarnation:
             return
         self.changed.add(beat.node)
         entry.heard = now
+        entry.pause = pause
         entry.promised = entry.promised_bytes = 0
         entry.total, entry.available, entry.used = beat.total, beat.available or 0, beat.used
         entry.is_freeing = beat.is_freeing
@@ -204,7 +210,7 @@ class Roster:
     def ring_holders(self, now: float) -> list[RingHolder]:
         """The key ring of each node, as far as it is heard; of several with one name that of the newest."""
         rings = {
-            entry.record.name: None if entry.heard is None or now - entry.heard >= self._suspect_after else entry.ring
+            entry.record.name: None if self._is_silent(entry, now) else entry.ring
             for _, entry in sorted(self._entries.items())
         }
         return [RingHolder(name, version) for name, version in rings.items()]
@@ -292,8 +298,10 @@ class Roster:
         entry = self._entries[number]
         if entry.record.standing == Standing.DEAD:
             return NodeState.DEAD
-        silent = entry.heard is None or now - entry.heard >= self._suspect_after
-        return self.shown(number, NodeState.SUSPECT if silent else NodeState.ALIVE)
+        return self.shown(number, NodeState.SUSPECT if self._is_silent(entry, now) else NodeState.ALIVE)
+
+    def _is_silent(self, entry: ChunkServerEntry, now: float) -> bool:
+        return entry.heard is None or now - entry.heard - entry.pause >= self._suspect_after
 
     def shown(self, number: int, heard: NodeState) -> NodeState:
         """The state to show: what an operator announced of the node counts more than whether it is ``heard``.  A

@@ -65,7 +65,7 @@ class StoreGrowth:
     ) -> None:
         self._config, self._members, self._peers = config, members, peers
         self._space, self._alarms, self._failed = space, alarms, failed
-        self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "store growth")
+        self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "store growth")
         self.has_turn = self._is_working = False
         self._rest = 0  # ticks
         self._small_at = -1  # the last applied entry when the tables were found small enough
@@ -74,11 +74,11 @@ class StoreGrowth:
         """:param lane: that of the tables."""
         self._lane, self._machine = lane, machine
         if machine.is_provisional:
-            self._ticker.start()
+            self.ticker.start()
 
     def stop(self) -> None:
         """Stop the ticker.  Idempotent.  Closing the tables removes an unfinished copy."""
-        self._ticker.stop()
+        self.ticker.stop()
 
     def _tick(self, ticks: int) -> None:
         if self._is_working:
@@ -99,7 +99,7 @@ class StoreGrowth:
             self._small_at = index
         try:
             if count > self._config.convert_above and (self.has_turn or await self._take_turn()):
-                while self._ticker.running and await self._lane.run(self._step):
+                while self.ticker.running and await self._lane.run(self._step):
                     pass
         except NotConverted as error:
             self._put_off(count, error)

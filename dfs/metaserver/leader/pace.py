@@ -1,27 +1,31 @@
 """The jobs of an idle leader run seldom (doc/adr/idle-servers.md).
 
 Most jobs have work only after a command, after a change of a chunk server's state, or when a request wakes one.  Each
-of these restores the usual intervals at once.  What falls due by time alone is at most IDLE_INTERVAL late.
+of these restores the usual intervals at once.  What falls due by time alone waits for the next round.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping
 
 from dfs.metaserver.leader.periodic import Periodic
+from dfs.runtime.ticker import IDLE_TEMPO
 
-IDLE_AFTER = 5.0  # seconds without activity
-IDLE_INTERVAL = 4.0
-"""Seconds between the rounds of an idle leader.  One must fall into own_disk.AWAKE after each probe."""
+IDLE_AFTER = 5.0
+"""Seconds without activity after which the jobs slow down to IDLE_TEMPO."""
+
+LONG_IDLE_AFTER = 30.0
+LONG_IDLE_INTERVAL = 4 * IDLE_TEMPO
+"""Seconds between the rounds after LONG_IDLE_AFTER without activity."""
 
 
 class Pace:
-    """:ivar jobs: those that slow down.
+    """:ivar jobs: those that slow down, each with the longest interval that it allows.
     :ivar is_slow: they have done so.
     """
 
     def __init__(self, seconds: Callable[[], float]) -> None:
-        self.jobs: Sequence[Periodic] = ()
+        self.jobs: Mapping[Periodic, float] = {}
         self._seconds = seconds
         self._active_at = seconds()
         self.is_slow = False
@@ -35,7 +39,11 @@ class Pace:
                 job.speed_up()
 
     def slow_down_if_idle(self) -> None:
-        if not self.is_slow and self._seconds() - self._active_at >= IDLE_AFTER:
-            self.is_slow = True
-            for job in self.jobs:
-                job.slow_down(IDLE_INTERVAL)
+        idle_for = self._seconds() - self._active_at
+        if idle_for < IDLE_AFTER:
+            return
+
+        self.is_slow = True
+        interval = LONG_IDLE_INTERVAL if idle_for >= LONG_IDLE_AFTER else IDLE_TEMPO
+        for job, longest in self.jobs.items():
+            job.slow_down(min(interval, longest))

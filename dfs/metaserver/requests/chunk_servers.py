@@ -45,6 +45,7 @@ from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
+IDLE_BEATS = 3  # an idle follower gets one of so many heartbeats (doc/adr/idle-servers.md)
 MAX_BEATS = 1_000  # heartbeats a second that are asked for, of all nodes together
 MAX_LOOKS = 20_000  # at nodes, a second, by rounds of repair that heartbeats ask for
 
@@ -56,6 +57,7 @@ class ChunkServerRequests:
     :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
     :param cluster_time_ms: as last seen applied here.
+    :param is_quiescent: whether all members run in this process, and have nothing to do.
     """
 
     def __init__(
@@ -64,9 +66,11 @@ class ChunkServerRequests:
         leading: Callable[[], Leader],
         leader: Callable[[], Leader | None],
         cluster_time_ms: Callable[[], int],
+        is_quiescent: Callable[[], bool],
     ) -> None:
         self._services, self._leading, self._leader = services, leading, leader
         self._cluster_time_ms = cluster_time_ms
+        self._is_quiescent = is_quiescent
 
     # ---- registration
 
@@ -188,9 +192,21 @@ class ChunkServerRequests:
         leader = self._leader()
         if leader is not None and leader.loaded:
             return await self._lead(leader, peer, beat)
-        self._services.roster.beat(beat, self._services.seconds())
+        return self._follow(beat)
+
+    def _follow(self, beat: Heartbeat) -> HeartbeatAnswer:
+        """An idle follower asks for fewer heartbeats, but for one within the time-out that it would give as leader."""
+        config = self._services.config
+        pause = min(IDLE_BEATS * config.heartbeat_interval, config.suspect_after) if self._is_quiescent() else 0.0
+        self._services.roster.beat(beat, self._services.seconds(), pause)
         return HeartbeatAnswer(
-            leads=False, term=0, cluster_time_ms=self._cluster_time_ms(), register=False, inventory=False, jobs=()
+            leads=False,
+            term=0,
+            cluster_time_ms=self._cluster_time_ms(),
+            register=False,
+            inventory=False,
+            jobs=(),
+            next_ms=int(1000 * pause),
         )
 
     async def _lead(self, leader: Leader, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:

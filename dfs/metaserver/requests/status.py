@@ -103,14 +103,14 @@ class StatusRequests:
         self._led_at: float | None = None
         self._stopped: dict[str, str] = {}  # why, by member
         self._outages: dict[str, tuple[float, ServeOutage]] = {}  # by host, with the time of the report
-        self._ticker = Ticker(services.runtime.reactor, REFRESH, self._tick, "status")
+        self.ticker = Ticker(services.runtime.reactor, REFRESH, self._tick, "status")
 
     def start(self) -> None:
-        self._ticker.start(now=True)
+        self.ticker.start(now=True)
 
     def stop(self) -> None:
         """Stop the ticker.  Idempotent."""
-        self._ticker.stop()
+        self.ticker.stop()
 
     @property
     def cluster_time_ms(self) -> int:

@@ -7,6 +7,7 @@ not count while the side has paused its own reading.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -64,8 +65,8 @@ class KeepAlive:
         else:
             if now - self._port.last_sent >= PING_INTERVAL:
                 self._port.write(_PING)
-            due = self._port.last_sent + PING_INTERVAL - now
-            self._timer = self._port.reactor.callLater(max(due, 1.0), self._tick)
+            due = math.ceil(self._port.last_sent + PING_INTERVAL)  # at a whole second, with the other connections
+            self._timer = self._port.reactor.callLater(max(due - now, 1.0), self._tick)
 
     def _note(self, now: float) -> None:
         if self._busy():
