@@ -2,6 +2,7 @@
 
 Each change that a rule asks for must arrive under its true name, and no other.  An event may come again, but the first
 arrivals of a bucket are in the order of its changes.  A second target always fails, and must not hold up the first.
+Nor must the few events that the first refuses for good.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.client.events.documents import Document
-from dfs.client.events.sender import Sender
+from dfs.client.events.sender import Posted, Sender
 from dfs.client.s3_metadata import with_tags
 from dfs.protocol.messages import PollNotifications
 from dfs.simulation.checks.logs import LogCheck
@@ -44,6 +45,11 @@ Event = tuple[str, str, int]
 """The name of a file, that of the event, and the size.  Each upload has a size of its own."""
 
 
+def is_refused(event: str, size: int) -> bool:
+    """Whether the receiver refuses this event for good."""
+    return event == rules.PUT and size % 7 == 3
+
+
 class Receiver:
     """A :class:`dfs.client.events.sender.Receiver`.
 
@@ -55,19 +61,22 @@ class Receiver:
         self.first: dict[tuple[str, str], Event] = {}
         self.failures, self.posts, self._dice = failures, 0, dice
 
-    def post(self, documents: Iterable[Document], seconds: float) -> tuple[int, str]:
+    def post(self, documents: Iterable[Document], seconds: float) -> Posted:
         count, most = 0, 1 + self._dice.below(8)  # so many fit into the time
         for each in documents:
+            item = each["Records"][0]["s3"]["object"]
             fails = self._dice.chance(self.failures)
+            if is_refused(each["EventName"], item.get("size", 0)):
+                return Posted(count, "it is down") if fails else Posted(count, "it answered 422", blames_event=True)
             if not fails or self._dice.chance(0.5):
-                item, self.posts = each["Records"][0]["s3"]["object"], self.posts + 1
+                self.posts += 1
                 event = each["Key"], each["EventName"], item.get("size", 0)
                 self.first.setdefault((item["sequencer"], each["Key"]), event)
             if fails:
-                return count, "it is down"
+                return Posted(count, "it is down")
             if (count := count + 1) == most:
                 break
-        return count, ""
+        return Posted(count)
 
     def close(self) -> None:
         """It has no connection."""
@@ -142,7 +151,7 @@ class Hunt:
         async def own() -> Client:
             return client
 
-        sender = Sender(runtime, own, lambda target: self._receivers[target.name], lambda target, failure: None)
+        sender = Sender(runtime, own, lambda target: self._receivers[target.name], lambda attempt: None)
         self._kept.append(sender)
         while True:
             with suppress(DFSError):
@@ -211,7 +220,7 @@ class Hunt:
             del self._sizes[name]
         else:
             self._sizes[name] = size
-        if name.endswith(SUFFIX):
+        if name.endswith(SUFFIX) and not is_refused(event, size):
             self._expected.append((name, event, size))
 
 

@@ -13,6 +13,7 @@ from dfs.client.admin.notify import NO_SENDER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import WORDS, arn_of, events_from_words, words_of
+from dfs.client.events.sender import LONGEST_PAUSE
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
 from dfs.runtime.settings import pasted
 
@@ -35,11 +36,30 @@ async def add(client: Client, options: argparse.Namespace) -> int:
 
 
 async def remove(client: Client, options: argparse.Namespace) -> int:
+    await client.notify.remove((await _find(client, options.target)).target)
+    return await list_targets(client, options)
+
+
+async def skip(client: Client, options: argparse.Namespace) -> int:
+    delivery = await _find(client, options.target)
+    if delivery.stuck is None:
+        hint = "`dfs notify list` names an event that its target does not take"
+        raise CommandFailed(f"no event is stuck at the target {options.target!r}", hint, 3)
+    await client.notify.skip(delivery.target.name, delivery.stuck)
+    if options.json:
+        print_json({"target": delivery.target.name, "skipped": delivery.stuck.name})
+    else:
+        name = printable(delivery.stuck.name)
+        print(f"{delivery.target.name} will not get the event of {name}; later ones follow within {LONGEST_PAUSE:g} s")
+    return 0
+
+
+async def _find(client: Client, typed: str) -> Delivery:
+    """The target of this number, name, URL or command."""
     for number, delivery in enumerate((await client.notify.list()).deliveries, 1):
-        if options.target in (str(number), delivery.target.text, delivery.target.name or None):
-            await client.notify.remove(delivery.target)
-            return await list_targets(client, options)
-    raise CommandFailed(f"there is no target {options.target!r}", "`dfs notify list` shows them with their numbers", 3)
+        if typed in (str(number), delivery.target.text, delivery.target.name or None):
+            return delivery
+    raise CommandFailed(f"there is no target {typed!r}", "`dfs notify list` shows them with their numbers", 3)
 
 
 async def list_targets(client: Client, options: argparse.Namespace) -> int:
@@ -84,6 +104,8 @@ def _show(found: Notifications, options: argparse.Namespace, success: str = "no 
             "target": each.target.text,
             "name": each.target.name or None,
             "failure": each.failure or None,
+            "stuck": each.stuck and each.stuck.name,
+            "skipped": each.skipped and each.skipped.name,
         }
         for number, each in enumerate(found.deliveries, 1)
     ]
@@ -98,6 +120,18 @@ def _show(found: Notifications, options: argparse.Namespace, success: str = "no 
         ]
         print(table([("", "kind", "target", "last attempt"), *rows]))
         print(f"sent by the gateway {found.sender}" if found.sender else NO_SENDER)
+        for number, delivery in enumerate(found.deliveries, 1):
+            _show_events(number, delivery)
+
+
+def _show_events(number: int, delivery: Delivery) -> None:
+    target = delivery.target.name
+    if delivery.skipped:
+        print(f"{target} never got the event of {printable(delivery.skipped.name)}, which was passed over")
+    if delivery.stuck:
+        print(f"{target} has not taken the event of {printable(delivery.stuck.name)}; later ones of that bucket wait")
+        typed = target if target[0].isalpha() else number  # another name may look like a number or a flag
+        print(f"fix the receiver, or pass over this event with `dfs notify skip {typed}`")
 
 
 def _shown(target: NotifyTarget) -> str:
@@ -157,7 +191,7 @@ def _check_events(options: argparse.Namespace) -> None:
         raise UsageError("--on, --prefix and --suffix describe a new rule", "use them with --to, and without --off")
 
 
-def _remove_flags(parser: Parser) -> None:
+def _target_flags(parser: Parser) -> None:
     parser.add_argument("target", help="its number in `dfs notify list`, or its name, URL or command")
 
 
@@ -174,5 +208,6 @@ NOTIFY = (
     ),
     Action("list", "Show the targets, and whether the last attempt to notify each failed.", Command(list_targets)),
     Action("test", "Send a test to every target. The exit code is 1 if one fails.", Command(send_test)),
-    Action("remove", "Stop notifying a target.", Command(remove, _remove_flags)),
+    Action("skip", "Pass over the event that a target does not take.", Command(skip, _target_flags)),
+    Action("remove", "Stop notifying a target.", Command(remove, _target_flags)),
 )

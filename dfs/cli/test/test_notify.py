@@ -7,6 +7,7 @@ from argparse import Namespace
 from dfs.cli.commands import notify
 from dfs.cli.errors import UsageError
 from dfs.cli.test.test_history import HistoryCase
+from dfs.protocol.messages import Delivery, EventId, NotifyTarget, PollNotifications
 
 HOOK = "http://hook.invalid/"  # never connected to
 
@@ -25,6 +26,24 @@ class EventTests(HistoryCase):
         self.assertIn("*.jpg", self.dfs("notify events p --off --to other"))
         self.assertIn("no target", self.dfs("notify events p --off"))
         self.assertEqual(self.document("notify remove app")[0]["targets"], [])
+
+    def test_skip(self):
+        """The list names a stuck event, and the command that it prints passes over that one."""
+        self.dfs(f"notify add {HOOK} --name app")
+        self.dfs("notify events p --to app")
+        self.dfs("notify skip app", 3)
+        self.assertIn("no event is stuck", self.err)
+
+        run = self.cluster.run
+        run(self.fs.upload(b"", "p/broken"))
+        stuck = EventId(run(self.fs.history.changes("p")).position, 0, "p/broken")
+        failed = Delivery(NotifyTarget(HOOK, name="app"), "it answered 500", stuck)
+        run(self.fs.monitor.poll_notifications(PollNotifications("gateway", 0, (failed,))))
+        shown = self.dfs("notify list")
+        self.assertIn("app has not taken the event of p/broken", shown)
+        self.assertIn("will not get the event of p/broken", self.dfs(shown.split("`dfs ")[-1].partition("`")[0]))
+        (target,) = self.document("notify list")[0]["targets"]
+        self.assertEqual((target["stuck"], target["skipped"]), (None, "p/broken"))
 
     def test_token_from_stdin(self):
         """It is read as it was pasted.  An empty one does not take the place of the target's token."""

@@ -106,6 +106,11 @@ class Notify:
         checked = check_all(rules)
         await self._context.mutate(lambda operation: m.SetEventRules(operation, under(folder), checked), m.Done)
 
+    async def skip(self, target: str, event: m.EventId) -> None:
+        """Pass over the event that :meth:`list` gives as ``stuck`` for the target of this name.  The target never gets
+        it, and the later events of its bucket go on."""
+        await self._context.ask(m.SkipEvent(target, event), m.Done)
+
     async def subscriptions(self, folder: str) -> m.Subscriptions:
         """For gateways: the rules of a top folder, and how far each target has got."""
         return await self._context.ask(m.GetSubscriptions(under(folder)), m.Subscriptions)

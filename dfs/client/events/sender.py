@@ -5,13 +5,17 @@ and then stores how far it came.  So a sender may end at any moment, and the nex
 
 Each target has a loop and a thread of its own, so a dead one holds up no other.  Its buckets take turns, and one whose
 event it refuses waits alone.
+
+An event whose refusal blames the event itself is passed over after MAX_REFUSALS tries.  A target that refuses every
+event so is misconfigured, and would lose them all.  So after MAX_SKIPS_IN_A_ROW the events wait, as for a dead target.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Protocol
+from itertools import groupby
+from typing import NamedTuple, Protocol
 
 from attrs import define
 from twisted.internet.defer import CancelledError, Deferred
@@ -24,22 +28,35 @@ from dfs.client.event_rules import asks_for
 from dfs.client.events.documents import Document, for_webhook
 from dfs.client.watch import POLL, FileEvent, events_of
 from dfs.protocol import messages as m
+from dfs.protocol.messages.audit import cut
+from dfs.protocol.messages.notify import MAX_EVENT_NAME
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
 FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds between two attempts
 TURN = 1.0  # seconds after which a turn posts nothing more
+MAX_REFUSALS = 5  # of one event
+MAX_SKIPS_IN_A_ROW = 10  # of one target, without an event that it took
 
 _log = Logger()
+
+
+class Posted(NamedTuple):
+    """How many documents a receiver took, and why it did not take the next one, or "".
+
+    :ivar blames_event: the answer says that this very event is wrong, so another try would not help.
+    """
+
+    taken: int
+    failure: str = ""
+    blames_event: bool = False
 
 
 class Receiver(Protocol):
     """The connection to a target.  Its methods block."""
 
-    def post(self, documents: Iterable[Document], seconds: float) -> tuple[int, str]:
-        """Post one after the other, until one fails or so much time has passed.
-
-        Returns how many were taken, and why the next one was not, or ""."""
+    def post(self, documents: Iterable[Document], seconds: float) -> Posted:
+        """Post one after the other, until one fails or so much time has passed."""
 
     def close(self) -> None: ...
 
@@ -47,25 +64,60 @@ class Receiver(Protocol):
 Connect = Callable[[m.NotifyTarget], Receiver]
 
 
+class _Due(NamedTuple):
+    """An event that a rule asks for.  ``order`` is that of an EventId."""
+
+    order: tuple[int, int]
+    event: FileEvent
+    rule: m.EventRule
+
+
 @define
 class _Bucket:
     """What is remembered of a bucket while events of it wait.
 
-    :ivar last: the stamp and the name of the last event that was taken.  A position cannot say that within a step
-        that changes many names.
+    :ivar last: the order of the last event that was taken.  A position cannot say that within a step that changes many
+        names.
+    :ivar stuck: the event whose last attempt ended with ``failure``.
+    :ivar refusals: how many answers have blamed that event.
     """
 
-    last: tuple[int, str] = (0, "")
+    last: tuple[int, int] = (0, 0)
     failure: str = ""
+    stuck: m.EventId | None = None
+    refusals: int = 0
     delay: float = 0.0
     not_before: float = 0.0
+
+    def note(self, due: Sequence[_Due], posted: Posted, now: float) -> None:
+        """Remember what became of an attempt to post these events, and when the next one may be made."""
+        if posted.taken:
+            self.last = due[posted.taken - 1].order
+        self.failure = posted.failure
+
+        stuck = None
+        if posted.failure:
+            failed = due[posted.taken]
+            stuck = m.EventId(*failed.order, cut(failed.event.name, MAX_EVENT_NAME))
+        if stuck != self.stuck:
+            self.stuck = stuck
+            self.refusals = 0
+            self.delay = 0.0
+
+        if posted.blames_event:
+            self.refusals += 1
+            if self.refusals == 1:  # the target is back, so the pauses of an outage are over
+                self.delay = 0.0
+        if posted.failure:
+            self.delay = min(max(2 * self.delay, FIRST_PAUSE), LONGEST_PAUSE)
+            self.not_before = now + self.delay
 
 
 class Sender:
     """The loops of all targets.
 
     :param client: gives one with a gateway's rights.
-    :param report: is told after each attempt why the target fails, or "".
+    :param report: is told what became of each attempt.
     """
 
     def __init__(
@@ -73,7 +125,7 @@ class Sender:
         runtime: Runtime,
         client: Callable[[], Awaitable[BaseClient]],
         connect: Connect,
-        report: Callable[[m.NotifyTarget, str], None],
+        report: Callable[[m.Delivery], None],
     ) -> None:
         self._runtime, self._client, self._connect, self._report = runtime, client, connect, report
         self._loops: dict[m.NotifyTarget, tuple[_Loop, Deferred[None]]] = {}
@@ -86,11 +138,11 @@ class Sender:
             running.cancel()
         for target in targets:
             if target not in self._loops:
-                loop = _Loop(self._runtime, target.name, self._connect(target))
+                loop = _Loop(self._runtime, target, self._connect(target))
                 self._loops[target] = loop, Deferred.fromCoroutine(self._run(target, loop))
 
     async def _run(self, target: m.NotifyTarget, loop: _Loop) -> None:
-        failure = ""
+        reported = m.Delivery(target)
         with suppress(CancelledError):
             while not loop.is_closed:
                 has_more, former = False, loop.attempts
@@ -103,23 +155,31 @@ class Sender:
                 except Exception:  # noqa: BLE001 - one bad round must not end the target's events
                     _log.failure("sending events to {target} failed", target=target.name)
                     await pause(self._runtime.reactor, LONGEST_PAUSE)
-                if loop.attempts != former or (failure and not loop.failure):
-                    self._report(target, failure := loop.failure)
+                if loop.attempts != former or loop.delivery != reported:
+                    reported = loop.delivery
+                    self._report(reported)
                 await pause(self._runtime.reactor, 0.0 if has_more else POLL)
 
 
 class _Loop:
     """The turns of one target."""
 
-    def __init__(self, runtime: Runtime, name: str, receiver: Receiver) -> None:
-        self._reactor, self._name, self._receiver = runtime.reactor, name, receiver
-        self._lane = runtime.threads.lane(f"events-{name}")
+    def __init__(self, runtime: Runtime, target: m.NotifyTarget, receiver: Receiver) -> None:
+        self._reactor = runtime.reactor
+        self._target = target
+        self._name = target.name
+        self._receiver = receiver
+        self._lane = runtime.threads.lane(f"events-{target.name}")
         self._buckets: dict[str, _Bucket] = {}
-        self.attempts, self.is_closed = 0, False
+        self._skips_in_a_row = 0
+        self.attempts = 0
+        self.is_closed = False
 
     @property
-    def failure(self) -> str:
-        return next((each.failure for each in self._buckets.values() if each.failure), "")
+    def delivery(self) -> m.Delivery:
+        """The failure of the first bucket that has one."""
+        failed = (m.Delivery(self._target, each.failure, each.stuck) for each in self._buckets.values() if each.failure)
+        return next(failed, m.Delivery(self._target))
 
     def close(self) -> None:
         self.is_closed = True
@@ -140,29 +200,58 @@ class _Loop:
         rules, stored = await self._subscription(client, folder)
         if not rules:
             return False
-        page = await client.history.changes(folder, stored, properties=True)
+        page = await client.history.changes(folder, stored.stamp, properties=True)
         if await self._subscription(client, folder) != (rules, stored):  # a new rule may ask for some of the page
             return True
-        events = [each for each in events_of(page) if (each.stamp, each.name) > bucket.last]
-        due = [(event, rule) for event in events if (rule := _rule_for(rules, event, page.offset))]
-        documents = (for_webhook(event, rule.name) for event, rule in due)
-        count, bucket.failure = await self._lane.run(self._receiver.post, documents, TURN) if due else (0, "")
-        self.attempts += bool(due)
-        if count:
-            bucket.last, bucket.delay = (due[count - 1][0].stamp, due[count - 1][0].name), 0.0
-        if bucket.failure:
-            bucket.delay = min(max(2 * bucket.delay, FIRST_PAUSE), LONGEST_PAUSE)
-            bucket.not_before = self._reactor.seconds() + bucket.delay
-        reached = due[count][0].stamp - page.offset - 1 if count < len(due) else page.position
-        if reached > stored:
-            await client.notify.keep_position(folder, self._name, reached, page.offset)
-        return not bucket.failure and (page.more or count < len(due))
 
-    async def _subscription(self, client: BaseClient, folder: str) -> tuple[list[m.DatedRule], int]:
+        done = max(bucket.last, stored.skipped.last.order) if stored.skipped else bucket.last
+        due = [each for each in _due_in(page, rules) if each.order > done]
+        posted = Posted(0)
+        if due:
+            documents = (for_webhook(each.event, each.rule.name) for each in due)
+            posted = await self._lane.run(self._receiver.post, documents, TURN)
+            self.attempts += 1
+        bucket.note(due, posted, self._reactor.seconds())
+        if posted.taken:
+            self._skips_in_a_row = 0
+
+        has_rest = posted.taken < len(due)
+        reached = due[posted.taken].event.stamp - page.offset - 1 if has_rest else page.position
+        if reached > stored.stamp:
+            await client.notify.keep_position(folder, self._name, reached, page.offset)
+
+        is_refused_for_good = posted.blames_event and bucket.refusals >= MAX_REFUSALS
+        if is_refused_for_good and self._skips_in_a_row < MAX_SKIPS_IN_A_ROW:
+            await self._skip(client, bucket)
+            return True
+        return not posted.failure and (page.more or has_rest)
+
+    async def _skip(self, client: BaseClient, bucket: _Bucket) -> None:
+        """Pass over the stuck event.  It is tried again if the cluster cannot record that, so no loss goes untold."""
+        assert bucket.stuck is not None
+        await client.notify.skip(self._name, bucket.stuck)
+        self._skips_in_a_row += 1
+        bucket.not_before = 0.0
+        _log.warn(
+            "passed over the event of {name!r} for the target {target}: {failure}",
+            name=bucket.stuck.name,
+            target=self._name,
+            failure=bucket.failure,
+        )
+
+    async def _subscription(self, client: BaseClient, folder: str) -> tuple[list[m.DatedRule], m.FeedPosition]:
         """This target's rules in a folder, and its position."""
         found = await client.notify.subscriptions(folder)
-        stored = next((each.stamp for each in found.positions if each.target == self._name), 0)
+        stored = next((each for each in found.positions if each.target == self._name), m.FeedPosition(self._name, 0))
         return [each for each in found.rules if each.rule.target == self._name], stored
+
+
+def _due_in(page: m.ChangePage, rules: Sequence[m.DatedRule]) -> Iterator[_Due]:
+    """The events of a page that a rule asks for.  A page has all changes of a stamp, so their places never differ."""
+    for stamp, events in groupby(events_of(page), lambda event: event.stamp):
+        for place, event in enumerate(events):
+            if rule := _rule_for(rules, event, page.offset):
+                yield _Due((stamp, place), event, rule)
 
 
 def _rule_for(rules: Iterable[m.DatedRule], event: FileEvent, offset: int) -> m.EventRule | None:

@@ -22,11 +22,13 @@ from typing import Any, cast
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
 from dfs import __version__
+from dfs.client.events.sender import Posted
 from dfs.gateway.notify.notices import Notice
 from dfs.protocol.messages import NotifyTarget
 
 TIMEOUT = 10.0
 MAX_ANSWER = 64 << 10  # bytes of an answer that are read to keep the connection
+BLAMING_THE_EVENT = (400, 409, 413, 422)  # other statuses are about the address, the token or the receiver
 DISCORD_LENGTH = 2000  # characters; Discord refuses more
 JSON_HEADERS = {"Content-Type": "application/json"}
 TITLES = {"began": "dfs needs attention", "ended": "dfs: a problem has ended", "test": "dfs: test"}
@@ -66,6 +68,10 @@ def deliver(target: NotifyTarget, fields: dict[str, str]) -> str:
     return _failure(partial(_request, target.text, {**fields, **_for_chats(fields)}))
 
 
+class _EventRefused(Exception):
+    """The receiver has answered that the event itself is wrong."""
+
+
 class Webhook:
     """A :class:`dfs.client.events.sender.Receiver`.  It keeps its connection from one event to the next.
 
@@ -81,16 +87,22 @@ class Webhook:
         fields = {"Host": host, **self._headers, **JSON_HEADERS, "Content-Length": ""}
         self._head = "\r\n".join(map(": ".join, fields.items())).encode()
 
-    def post(self, documents: Iterable[dict[str, Any]], seconds: float = 0.0) -> tuple[int, str]:
-        end, count = time.monotonic() + seconds, 0
+    def post(self, documents: Iterable[dict[str, Any]], seconds: float = 0.0) -> Posted:
+        end = time.monotonic() + seconds
+        count = 0
         for each in documents:
-            if failure := _failure(partial(self._post, json.dumps(each).encode())):
+            try:
+                failure = _failure(partial(self._post, json.dumps(each).encode()))
+            except _EventRefused as refusal:
                 self.close()
-                return count, failure
+                return Posted(count, str(refusal), blames_event=True)
+            if failure:
+                self.close()
+                return Posted(count, failure)
             count += 1
             if time.monotonic() >= end:
                 break
-        return count, ""
+        return Posted(count)
 
     def probe(self) -> str:
         """Any answer to HEAD shows that the receiver runs.  Only these two tell that it would refuse events."""
@@ -111,6 +123,8 @@ class Webhook:
             address = urljoin(self._origin + self._path, response.getheader("Location", ""))
             if re.fullmatch(f"{re.escape(self._origin)}/[!-~]*", address):
                 response = self._send(address.removeprefix(self._origin), body)
+        if response is not None and response.status in BLAMING_THE_EVENT:
+            raise _EventRefused(_outcome(response))
         return "" if response is None else _outcome(response)
 
     def _send(self, path: str, body: bytes) -> HTTPResponse | None:

@@ -47,6 +47,7 @@ _log = Logger()
 class _Outbox:
     waiting: deque[Notice] = Factory(lambda: deque(maxlen=MAX_WAITING))
     failure: str = ""
+    stuck: m.EventId | None = None
     not_before: float = 0.0
     is_sending: bool = False
     wants_test: bool = False
@@ -82,7 +83,7 @@ class Notifier:
         self._owed_by_sender: list[Notice] = []  # empty while this gateway is the sender
         self._test = 0
         self._had_target_at = self._reactor.seconds()
-        self._events = Sender(services.runtime, services.client, connect, self._note_failure)
+        self._events = Sender(services.runtime, services.client, connect, self._note_delivery)
         self._running: Deferred[None] | None = None
 
     def start(self, name: str) -> None:
@@ -148,7 +149,7 @@ class Notifier:
         return [*self._problems.owed(), *self._owed_by_sender]
 
     def _poll(self, has_been_sending: bool) -> m.PollNotifications:
-        deliveries = tuple(m.Delivery(target, outbox.failure) for target, outbox in self._outboxes.items())
+        deliveries = tuple(m.Delivery(target, each.failure, each.stuck) for target, each in self._outboxes.items())
         tested = 0 if any(outbox.wants_test for outbox in self._outboxes.values()) else self._test
         return m.PollNotifications(self._name, tested, deliveries if has_been_sending else (), to_share(self._owed()))
 
@@ -249,6 +250,11 @@ class Notifier:
         elif target.is_heartbeat:
             outbox.not_before = self._reactor.seconds() + HEARTBEAT
         return not failure
+
+    def _note_delivery(self, attempt: m.Delivery) -> None:
+        self._note_failure(attempt.target, attempt.failure)
+        if outbox := self._outboxes.get(attempt.target):
+            outbox.stuck = attempt.stuck
 
     def _note_failure(self, target: m.NotifyTarget, failure: str) -> None:
         """Keep the outcome of the last attempt for `dfs notify list`, and log a failure that is new."""

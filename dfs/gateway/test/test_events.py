@@ -5,14 +5,19 @@ from types import SimpleNamespace
 
 from dfs.client import EventRule, Properties, Provenance
 from dfs.client.errors import BadRequest, PermissionDenied
+from dfs.client.events import sender
+from dfs.client.events.sender import Posted
 from dfs.gateway.notify.all_clears import AllClearFile
+from dfs.gateway.notify.delivery import BLAMING_THE_EVENT
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.s3 import events
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.metaserver.apply.files import feed, subscriptions
 from dfs.metaserver.background import feed_readers
-from dfs.protocol.messages import PollNotifications
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import EventId, PollNotifications, SkipEvent
+from dfs.protocol.messages import events as event_messages
 
 HOOK = "http://hook.invalid/"  # never connected to
 CREATED, REMOVED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*"
@@ -28,15 +33,18 @@ def queue(*names, target="app", **only):
 class Receiver:
     def __init__(self):
         self.documents, self.refuses = [], lambda document: False
+        self.status = 500
+        self.refusals = 0
 
     def post(self, documents, seconds):
         count = 0
         for each in documents:
             if self.refuses(each):
-                return count, "it answered 500"
+                self.refusals += 1
+                return Posted(count, f"it answered {self.status}", self.status in BLAMING_THE_EVENT)
             self.documents.append(json.loads(json.dumps(each)))
             count += 1
-        return count, ""
+        return Posted(count)
 
     def close(self):
         """It has no connection."""
@@ -233,7 +241,7 @@ class SendingTests(EventCase):
         self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions, ())
 
     def test_refused_event(self):
-        """It holds up its own bucket and target alone, is a problem after a while, and is never skipped."""
+        """An error of the receiver holds up that bucket and target alone, and is a problem after a while."""
         self.patch(feed_readers, "LATE_MS", 10_000)
         self.s3.create_bucket(Bucket="two")
         self.set(queue(), queue(target="other"))
@@ -250,6 +258,64 @@ class SendingTests(EventCase):
         self.assertEqual((self.told(after=50.0), self.problems()), (["Put box/bad", "Put box/b"], []))
         self.assertEqual(self.notices, [("", "began", "events-late"), ("", "ended", "events-late")])
         self.assertEqual(self.do(self.fs.notify.list()).deliveries[0].failure, "")
+
+    def delivery(self):
+        return self.do(self.fs.notify.list()).deliveries[0]
+
+    def refuse_for_good(self, *keys):
+        self.set(queue())
+        self.app.status = 422
+        self.app.refuses = lambda document: document["Key"].removeprefix("box/") in keys
+
+    def test_event_refused_for_good(self):
+        """It is passed over after a few tries, also in the middle of a rename.  Status tells that, for a day."""
+        self.put("c")
+        self.refuse_for_good("a")
+        self.do(self.fs.rename("box/c", "box/a"))
+        self.put("later")
+        self.assertEqual(self.told(after=12.0), ["Delete box/c", "Put box/later"])
+        self.assertEqual(self.app.refusals, sender.MAX_REFUSALS)
+        self.assertEqual(self.problems(), [("events-lost", "box/")])
+        self.assertEqual((self.delivery().failure, self.delivery().skipped.name), ("", "box/a"))
+
+        hidden = self.fs.acting_as(self.user("ann", "box/own/:list")[0])
+        self.assertIsNone(self.do(hidden.notify.subscriptions("box")).positions[0].skipped)
+        self.patch(event_messages, "LOSS_SHOWN_MS", 1000)
+        self.assertEqual((self.problems(), self.delivery().skipped), ([], None))
+
+    def test_all_refused(self):
+        """A target that takes nothing loses only a few events.  The owner can pass over the next."""
+        self.patch(sender, "MAX_SKIPS_IN_A_ROW", 2)
+        self.patch(sender, "MAX_REFUSALS", 2)
+        self.patch(sender, "LONGEST_PAUSE", 1.0)
+        self.refuse_for_good("a", "b", "c", "e")
+        self.put(*"abcdef")
+        self.assertEqual(self.told(after=10.0), [])
+        stuck = self.delivery().stuck
+        self.assertEqual((self.delivery().skipped.name, stuck.name), ("box/b", "box/c"))
+
+        self.assertRaises(BadRequest, self.do, self.fs.notify.skip("app", EventId(1 << 60, 0, "box/c")))
+        owner_of_files = self.fs.acting_as(self.user("ann", "box/:all,manage")[0])
+        self.assertRaises(PermissionDenied, self.do, owner_of_files.notify.skip("app", stuck))
+        for _ in range(2):
+            self.do(self.fs.notify.skip("app", stuck))
+        self.assertIsNone(self.delivery().stuck)
+        self.assertEqual(self.told(after=5.0), ["Put box/d", "Put box/f"])
+        self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions[0].skipped.count, 4)
+
+    def test_refused_during_an_upgrade(self):
+        """While the cluster cannot record it, no event is passed over."""
+        database = self.cluster.leader().program._service.services.database
+
+        async def check_level(command):
+            if isinstance(command, SkipEvent):
+                raise UnknownRequest("a member is too old")
+
+        self.patch(database, "check_level", check_level)
+        self.patch(sender, "MAX_REFUSALS", 1)
+        self.refuse_for_good("a")
+        self.put("a", "b")
+        self.assertEqual((self.told(after=5.0), self.delivery().stuck.name), ([], "box/a"))
 
     def test_lost_position(self):
         """If the feed has dropped what waited, status says so, and the rest is sent."""

@@ -358,11 +358,18 @@ def _visible(answer: object, user: Principal) -> object:
     match answer:
         case m.TrashPage(files=files):
             return evolve(answer, files=tuple(file for file in files if user.visible.has(file.info.name)))
+        case m.Subscriptions(positions=positions):
+            return evolve(answer, positions=tuple(_visible_position(each, user) for each in positions))
         case m.ExtentPage(extents=extents):
             return evolve(answer, extents=tuple(map(_unnamed, extents)))
         case m.RangeOpened(extents=located):
             return evolve(answer, extents=tuple(evolve(each, extent=_unnamed(each.extent)) for each in located))
     return answer
+
+
+def _visible_position(position: m.FeedPosition, user: Principal) -> m.FeedPosition:
+    is_hidden = position.skipped is not None and not user.visible.has(position.skipped.last.name)
+    return evolve(position, skipped=None) if is_hidden else position
 
 
 def _unnamed(extent: m.Extent) -> m.Extent:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
@@ -42,12 +42,24 @@ class _Sender:
         """
         return max(HEARTBEAT_LEVEL - 1, min(self.level, EVENTS_LEVEL)), bool(self.poll.deliveries)
 
-    def failure(self, target: m.NotifyTarget) -> str:
+    def delivery(self, target: m.NotifyTarget) -> m.Delivery:
+        """What became of its last attempt to notify a target."""
         if target.is_heartbeat and self.level < HEARTBEAT_LEVEL:
-            return f"the gateway {self.poll.gateway} is too old to send heartbeats"
+            return m.Delivery(target, f"the gateway {self.poll.gateway} is too old to send heartbeats")
         if target.name and self.level < EVENTS_LEVEL:
-            return f"the gateway {self.poll.gateway} is too old to send events"
-        return next((each.failure for each in self.poll.deliveries if each.target == target), "")
+            return m.Delivery(target, f"the gateway {self.poll.gateway} is too old to send events")
+        return next((each for each in self.poll.deliveries if each.target == target), m.Delivery(target))
+
+
+def _with_skipped(delivery: m.Delivery, progress: list[subscriptions.Progress], now_ms: int) -> m.Delivery:
+    """Add the last event that was passed over.  The sender may still report that one as stuck."""
+    marks = [each.skipped for each in progress if each.target == delivery.target.name and each.skipped]
+    recent = [each for each in marks if each.is_recent(now_ms)]
+    if not recent:
+        return delivery
+    is_stuck = all(each.last != delivery.stuck for each in recent)
+    newest = max(recent, key=lambda each: each.at_ms)
+    return evolve(delivery, stuck=delivery.stuck if is_stuck else None, skipped=newest.last)
 
 
 class NotifyRequests:
@@ -75,12 +87,15 @@ class NotifyRequests:
         return await self._services.database.propose(request, m.Done)
 
     async def get(self, peer: PeerInfo, request: m.GetNotifications) -> m.Notifications:
-        self._leading()
+        leader = self._leading()
         if request.test:  # numbered by time, so that a new leader does not repeat the number of a finished test
             self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
-        return await self._notifications(peer)
+        progress = await self._progress.look()
+        found = await self._notifications(peer)
+        deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
+        return evolve(found, deliveries=deliveries)
 
-    async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.KeepFeed) -> m.Done:
+    async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.SkipEvent | m.KeepFeed) -> m.Done:
         self._leading()
         return await self._services.database.propose(request, m.Done)
 
@@ -119,5 +134,5 @@ class NotifyRequests:
         stored = await self._targets.look() or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
-        deliveries = tuple(m.Delivery(each, self._sender.failure(each)) for each in targets)
+        deliveries = tuple(self._sender.delivery(each) for each in targets)
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, self._sender.poll.owed)

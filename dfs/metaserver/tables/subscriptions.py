@@ -8,20 +8,21 @@ from typing import NamedTuple
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.touched import TouchedFolders
-from dfs.protocol.messages.events import MAX_SUBSCRIBED, Subscriptions
+from dfs.protocol.messages.events import MAX_SUBSCRIBED, Skipped, Subscriptions
 
 
 class Progress(NamedTuple):
     """How far a target has got in the feed of a folder.
 
     :ivar waiting: the stamp of the oldest change that it has not got, or None.  The folder's removal counts as one.
-    :ivar missed_ms: see FeedPosition.
+    :ivar missed_ms: see FeedPosition, which has ``skipped`` too.
     """
 
     folder: str
     target: str
     waiting: int | None
     missed_ms: int
+    skipped: Skipped | None
 
 
 def of_folder(store: IKeyValueStore, folder: str) -> Subscriptions:
@@ -65,5 +66,6 @@ def _progress(store: IKeyValueStore, folder: str, record: Subscriptions) -> list
         rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, position.stamp + 1))
         stamps = [each.until for each in record.rules if each.until and each.rule.target == position.target]
         stamps += [change.stamp for _, change in rows]
-        found.append(Progress(folder, position.target, min(stamps, default=None), position.missed_ms))
+        waiting = min(stamps, default=None)
+        found.append(Progress(folder, position.target, waiting, position.missed_ms, position.skipped))
     return found

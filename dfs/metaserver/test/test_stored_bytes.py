@@ -70,10 +70,14 @@ class StoredBytesTests(SynchronousTestCase):
     def test_bucket_notifications(self) -> None:
         """Their fields follow the bytes of earlier releases."""
         rule = m.DatedRule(m.EventRule("t", ("e",), "p", "s", "n", "r"), 1, 2)
+        event = m.EventId(5, 6, "n")
         for table_, value, golden in (
             (schema.SUBSCRIPTIONS, m.Subscriptions((rule,), (m.FeedPosition("t", 3, 4),)),
              "010001000174000100016500017000017300016e0001720000000000000001000000000000000200"
              "0100017400000000000000030000000000000004"),
+            (schema.SUBSCRIPTIONS, m.Subscriptions((), (m.FeedPosition("t", 3, 4, m.Skipped(event, 7, 8)),)),
+             "0100000001000174000000000000000300000000000000040100000000000000050000"
+             "000600016e00000000000000070000000000000008"),
             (schema.FEED, m.Change(1, "n", m.ChangeKind.PUT, 2, 3, 4, "e", m.Cause.IMPORT),
              "01000000000000000100016e010000000000000002000000000000000300000000000000040001650700"),
             (schema.NOTIFY_TARGETS, NotifyRecord((m.NotifyTarget("u", name="t", token=b"k"),)),

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
-from dfs.protocol.messages.notify import MAX_EVENT_TARGETS, TargetName
+from dfs.protocol.messages.notify import MAX_EVENT_TARGETS, EventId, TargetName
 from dfs.protocol.values import Name
 
 MAX_EVENT_RULES = 100  # of one top folder
@@ -18,6 +18,7 @@ MAX_RULE_EVENTS = 32  # names of events in one rule
 MAX_SUBSCRIBED = 1000  # top folders that have rules
 MAX_SUBSCRIBED_NAME = 255  # bytes of such a folder's name
 LISTEN_MS = 600_000  # for which KeepFeed keeps a feed on
+LOSS_SHOWN_MS = 86_400_000  # for which status tells of events that a target has not got
 
 
 @record
@@ -52,6 +53,23 @@ class DatedRule:
 
 
 @record
+class Skipped:
+    """The events that were passed over for a target.
+
+    :ivar last: no event up to this one is posted again.
+    :ivar at_ms: the cluster time at which that was passed over.
+    :ivar count: how many, since the last pause of LOSS_SHOWN_MS.
+    """
+
+    last: EventId
+    at_ms: U64
+    count: U64
+
+    def is_recent(self, now_ms: int) -> bool:
+        return now_ms < self.at_ms + LOSS_SHOWN_MS
+
+
+@record
 class FeedPosition:
     """A target has got the events up to ``stamp``.
 
@@ -61,6 +79,7 @@ class FeedPosition:
     target: TargetName
     stamp: U64
     missed_ms: U64 = 0
+    skipped: Annotated[Skipped | None, Since(8)] = None
 
 
 @record
@@ -112,6 +131,14 @@ class KeepPosition:
     target: TargetName
     stamp: U64
     offset: U64
+
+
+@record
+class SkipEvent:
+    """Pass over the event that a target waits at.  Nothing happens if it is past that, so this may be repeated."""
+
+    target: TargetName
+    event: EventId
 
 
 @record

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Blob, Since, Text
+from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.files import Operation
@@ -15,6 +15,7 @@ MAX_EVENT_TARGETS = 16
 ALL_TARGETS = MAX_TARGETS + MAX_EVENT_TARGETS
 MAX_TARGET_LENGTH = 2048
 MAX_OWED = 128
+MAX_EVENT_NAME = 512  # bytes of a file's name in an EventId
 EVENTS_LEVEL = 7  # the feature level that knows bucket notifications
 
 TargetName = Annotated[str, Text(64)]
@@ -43,11 +44,35 @@ class NotifyTarget:
 
 
 @record
+class EventId:
+    """One event of a bucket.
+
+    :ivar stamp: that of its change, with the offset of the feed.
+    :ivar place: its index among the changes of that stamp.
+    :ivar name: of its file, cut to MAX_EVENT_NAME.
+    """
+
+    stamp: U64
+    place: U32
+    name: Annotated[str, Text(MAX_EVENT_NAME)]
+
+    @property
+    def order(self) -> tuple[int, int]:
+        return self.stamp, self.place
+
+
+@record
 class Delivery:
-    """A target, and why the last attempt to notify it failed; "" if it did not."""
+    """A target, and why the last attempt to notify it failed; "" if it did not.
+
+    :ivar stuck: the event of that attempt.  The later events of its bucket wait for it.
+    :ivar skipped: the last event that was passed over, for a day.
+    """
 
     target: NotifyTarget
     failure: Annotated[str, Text(512)] = ""
+    stuck: Annotated[EventId | None, Since(8)] = None
+    skipped: Annotated[EventId | None, Since(8)] = None
 
 
 @record

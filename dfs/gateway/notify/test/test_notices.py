@@ -6,6 +6,7 @@ from pathlib import Path
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client.events.sender import Posted
 from dfs.client.health import Advice, Problem, ProblemKind, Tone
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
@@ -221,7 +222,7 @@ class WebhookTests(SynchronousTestCase):
         """One with a blank names its own scheme."""
         receiver = Receiver(self)
         for token in (b"secret", b"Basic abc", b""):
-            self.assertEqual(self.webhook(receiver, token).post([{}]), (1, ""))
+            self.assertEqual(self.webhook(receiver, token).post([{}]), Posted(1))
         found = [headers["Authorization"] for _, headers, _ in receiver.calls]
         self.assertEqual(found, ["Bearer secret", "Basic abc", None])
 
@@ -229,11 +230,20 @@ class WebhookTests(SynchronousTestCase):
         """Events share one.  It is no failure if the receiver has closed it meanwhile, but a refusal ends the batch."""
         receiver = KeepingReceiver(self, each=3)
         webhook = self.webhook(receiver)
-        self.assertEqual(webhook.post([{"n": number} for number in range(7)], 60.0), (7, ""))
+        self.assertEqual(webhook.post([{"n": number} for number in range(7)], 60.0), Posted(7))
         self.assertEqual(([body["n"] for _, _, body in receiver.calls], receiver.connections), (list(range(7)), 3))
-        self.assertEqual(webhook.post([{}, {}], 0.0), (1, ""))
+        self.assertEqual(webhook.post([{}, {}], 0.0), Posted(1))
         receiver.status = 500
-        self.assertEqual(webhook.post([{}, {}], 60.0), (0, "it answered 500 Internal Server Error"))
+        self.assertEqual(webhook.post([{}, {}], 60.0), Posted(0, "it answered 500 Internal Server Error"))
+
+    def test_blame(self):
+        """Only an answer about the event itself blames it."""
+        receiver = Receiver(self)
+        webhook = self.webhook(receiver)
+        blamed = []
+        for receiver.status in 400, 401, 403, 404, 405, 408, 409, 413, 415, 422, 429, 500, 503:
+            blamed += [receiver.status] * webhook.post([{}]).blames_event
+        self.assertEqual(blamed, [400, 409, 413, 422])
 
     def test_whole_answers(self):
         """Only a complete success on a connection that stays is taken without parsing."""
@@ -248,13 +258,13 @@ class WebhookTests(SynchronousTestCase):
         head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
         for pieces in [head, b"5\r\nok"], chain([head], repeat(b"2\r\nok\r\n")):
             receiver = RawReceiver(self, {"/events": pieces})
-            self.assertEqual((self.webhook(receiver).post([{}]), len(receiver.calls)), ((1, ""), 1))
+            self.assertEqual((self.webhook(receiver).post([{}]), len(receiver.calls)), (Posted(1), 1))
 
     def test_endless_answer(self):
         """The time to answer holds for the whole answer, and not for each piece."""
         self.patch(delivery, "TIMEOUT", 0.2)
         receiver = RawReceiver(self, {"/events": repeat(b"HTTP/1.1 100 Continue\r\n\r\n")})
-        self.assertEqual(self.webhook(receiver).post([{}]), (0, "it did not answer within 0.2 s"))
+        self.assertEqual(self.webhook(receiver).post([{}]), Posted(0, "it did not answer within 0.2 s"))
 
     def test_redirects(self):
         """FastAPI and Flask redirect for a missing slash.  The token goes to no other server, and a loop ends."""
@@ -268,7 +278,7 @@ class WebhookTests(SynchronousTestCase):
         ):
             receiver.answers["/events"] = [f"HTTP/1.0 {status} Moved\r\nLocation: {location}\r\n\r\n".encode()]
             receiver.calls.clear()
-            expected = (1, "") if "/events/" in paths else (0, f"it answered {status} Moved")
+            expected = Posted(1) if "/events/" in paths else Posted(0, f"it answered {status} Moved")
             self.assertEqual(self.webhook(receiver, b"secret").post([{}]), expected)
             found = [(path, headers["Authorization"], body) for path, headers, body in receiver.calls]
             self.assertEqual(found, [(path, "Bearer secret", b"{}") for path in paths])

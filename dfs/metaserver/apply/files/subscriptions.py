@@ -19,6 +19,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages.events import LISTEN_MS, MAX_EVENT_RULES, MAX_SUBSCRIBED, MAX_SUBSCRIBED_NAME
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import check_name
 
 
@@ -80,6 +81,29 @@ def keep_position(state: Transaction, command: m.KeepPosition) -> m.Done:
     return m.Done()
 
 
+def skip_event(state: Transaction, command: m.SkipEvent) -> m.Done:
+    """Mark the event.  The sender then moves the position past it, as past one that no rule asks for."""
+    event = command.event
+    folder = top_folder(event.name)
+    stamp = event.stamp - state.head.position_offset
+    if not folder or "\0" in folder or stamp > present_stamp(state.head):
+        raise BadRequest("there is no such event", hint="`dfs notify list` names the one that a target waits at")
+
+    record = state.get(SUBSCRIPTIONS, folder) or m.Subscriptions()
+    position = next((each for each in record.positions if each.target == command.target), None)
+    if position is None or stamp <= position.stamp:
+        return m.Done()
+    former = position.skipped
+    if former is not None and event.order <= former.last.order:
+        return m.Done()
+
+    now_ms = state.head.time_ms
+    count = former.count if former is not None and former.is_recent(now_ms) else 0
+    marked = evolve(position, skipped=m.Skipped(event, now_ms, count + 1))
+    _put(state, folder, record.rules, (*record.positions, marked))
+    return m.Done()
+
+
 def keep_feed(state: Transaction, command: m.KeepFeed) -> m.Done:
     _check_exists(state, command.folder)
     record = feed.begun(state, state.folder(command.folder))
@@ -100,7 +124,7 @@ def note_missed(state: Transaction, folder: str) -> None:
     """The feed was trimmed.  A target that had not got the rows goes on with the oldest one that is left."""
     if (record := state.get(SUBSCRIPTIONS, folder)) is not None:
         first, now_ms = state.folder(folder).feed_from, state.head.time_ms
-        if moved := [m.FeedPosition(each.target, first, now_ms) for each in record.positions if each.stamp < first]:
+        if moved := [evolve(each, stamp=first, missed_ms=now_ms) for each in record.positions if each.stamp < first]:
             _put(state, folder, record.rules, (*record.positions, *moved))
 
 

@@ -77,6 +77,20 @@ class GoldenTests(SynchronousTestCase):
         older = wire.encode(wire.for_level(report, 7))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), "000000000000000100022f610001620000")
 
+    def test_deliveries_of_level_8(self) -> None:
+        """A stuck and a skipped event follow the fields of level 7, and older servers get neither."""
+        target = messages.NotifyTarget("u", name="t")
+        event = messages.EventId(1, 2, "n")
+        plain = messages.PollNotifications("g", 0, (messages.Delivery(target),))
+        poll = attrs.evolve(plain, deliveries=(messages.Delivery(target, "", event, event),))
+        golden = (
+            "0001670000000000000000000100017500000000000000017400000100000000000000"
+            "010000000200016e0100000000000000010000000200016e"
+        )
+        self.assertEqual(wire.encode(poll).hex(), golden)
+        self.assertEqual(wire.request_for_level(poll, 7), plain)
+        self.assertEqual(wire.request_for_level(messages.PollWithoutLeader(poll), 7).poll, plain)
+
     def test_lists_of_level_8(self) -> None:
         """The end of a list of replicas, and the count of those that remain, follow the fields of level 7."""
         for message, added in (
