@@ -60,6 +60,7 @@ class PoolTests(ServeCase):
         """Those that are started by hand serve there, and say what may happen."""
         self.dir = f"{self.pool}/cluster"
         self.dfs_program = DFS  # a fork would log the first lines to this process's log
+        self.addCleanup(self.stop_all)  # while the pool is mounted, since their pid files lie in it
         self.up(meta=1, chunks=1)
         logs = [log.read_text() for log in Path(self.dir).glob("*/*.log")]
         self.assertEqual(["is on a mergerfs pool" in log for log in logs], [True, True])
