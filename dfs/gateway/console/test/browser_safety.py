@@ -48,6 +48,7 @@ class SafetyTests(BrowserCase):
         self.sees(".mirrors", re.compile(r"secret is [\d.]+ s behind"))
         self.sees(".mirrors", ODD)
         self.sees(".alarms", "The mirror secret has not finished")
+        expect(self.page.locator(".verdict").get_by_role("img")).to_be_visible()
         self.look("one-disk")
         self.sign_in_as("anna", "photos/:all")
         self.sees(".mirrors", "attic")
@@ -55,6 +56,9 @@ class SafetyTests(BrowserCase):
         self.assertNotIn("secret", self.page.evaluate("fetch('api/health').then((answer) => answer.text())"))
         self.assertEqual(self.page.locator("main button").count(), 0)
         self.look("one-disk-user")
+        self.press("Files", "link")
+        self.sees("tr:has-text('photos/')", "293.0\xa0KiB")
+        self.look("buckets")
 
     def test_disks_of_one_machine(self):
         """Coded, copied and single files are counted as fsck does. A disk that dies is marked until it is replaced."""

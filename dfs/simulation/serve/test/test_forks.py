@@ -241,7 +241,7 @@ class PutBackTests(ForkCase):
             for each in starting:
                 each.start()
             self.wait()
-        self.assertIn("Or go on from the other side.", "".join(step.text for step in self.forks()[0].advice))
+        self.assertIn("To go on from the other state", "".join(step.text for step in self.forks()[0].advice))
         self.do(self.owner.choose(True))
         self.wait()
         self.assertEqual((self.names()[0], self.forks()), (name, []))
@@ -617,7 +617,7 @@ class CopyTests(ForkCase):
         nas.drives = drives
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
-        self.assertIn("files that only one side has are not added", self.forks()[0].sentence)
+        self.assertIn("files that only that state has are not added", self.forks()[0].sentence)
         self.do(self.owner.choose(other_side=True))
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), self.forks()), (["files/00", "files/01"], []))
