@@ -3,7 +3,8 @@
 The product has no switch for this.  A ``sitecustomize`` calls :func:`install` in each of its processes.  That adds an
 offset from a shared file to the wall clock, and gives the leader one more job, which carries out the orders of
 :class:`Calendar`.  The monotonic clock does not skip, because every peer would time out.  The long periods that count
-by it are shortened instead.
+by it are shortened instead.  The large caches are made small, so that they are full after a year, as those of a real
+cluster would be.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
+from attrs import evolve
+
 if TYPE_CHECKING:
     from dfs.kv.interfaces import IKeyValueStore
     from dfs.metaserver.leader.leader import Leader
@@ -26,11 +29,13 @@ if TYPE_CHECKING:
 DAY = 86_400
 OFFSET = struct.Struct("d")  # seconds that were skipped in all
 SHORT_PERIOD = 3.0  # seconds, in the place of hours and days
+SMALL_CACHE = 32 << 10  # bytes
+SMALL_QUEUE = 200  # events
 OBJECTS = "Python objects"
 """Those that the garbage collector tracks in the process of the members and chunk servers."""
 QUEUED = "dfs.raft.messages", "dfs.metaserver.tables.transaction"
-"""The modules whose objects are left out: the cache of the log, and a follower's events.  Both queues have a bound that
-a short run does not reach."""
+"""The modules whose objects are left out: the cache of the log, and a follower's events.  Both queues are bounded, and
+their length varies."""
 ROOT = Path(__file__).parents[2]
 
 
@@ -127,6 +132,29 @@ def install(folder: str) -> None:
     ended.SECONDS = SHORT_PERIOD
     inventories.EVERY = SHORT_PERIOD
     leadership.JOBS["calendar"] = 0.1, obey
+    _shrink_caches()
+
+
+def _shrink_caches() -> None:
+    """Those of the log, of a follower's events, of SQLite, and of the small files that the gateway has read."""
+    from dfs.gateway.memory import ContentCache
+    from dfs.kv import sqlite_store
+    from dfs.metaserver.apply import machine
+    from dfs.raft.config import NodeConfig
+
+    core_config = NodeConfig.core_config
+    make_cache = ContentCache.__init__
+
+    def small_core_config(self: NodeConfig) -> Any:
+        return evolve(core_config(self), cache_bytes=SMALL_CACHE)
+
+    def make_small_cache(self: ContentCache, size: int, processes: Any = None) -> None:
+        make_cache(self, SMALL_CACHE, processes)
+
+    NodeConfig.core_config = small_core_config  # type: ignore[method-assign]
+    machine.MAX_EVENTS = SMALL_QUEUE  # type: ignore[attr-defined]
+    sqlite_store.PAGE_CACHE = sqlite_store.BLOCK_CACHE = SMALL_CACHE
+    ContentCache.__init__ = make_small_cache  # type: ignore[method-assign]
 
 
 def count_rows(store: IKeyValueStore) -> dict[str, int]:

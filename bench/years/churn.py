@@ -39,6 +39,9 @@ SKIPS = 300, 35, 30
 PASSING = "GARBAGE", "UPLOADS", "RETIRED", "ENDED_LISTS", "UNDER_REPLICATED", "OVER_REPLICATED", "MARKS"
 """Tables that are empty once the cluster has done its work."""
 
+STORAGE, GATEWAY = "storage", "gateway"  # the names of these processes
+OTHERS = "the other processes"
+
 SLACK = {
     "rows of BACKUPS": 2,  # three are kept, but the calendar may outrun the reconciler that makes them
     "rows of REFERENCES": 2,  # and these are their other rows
@@ -55,7 +58,9 @@ SLACK = {
     "KiB in chunks": 16 * KIB,  # a removed record keeps its first page until its segment is compacted
     "KiB in metadata/raft": 3 * 16 * KIB,  # a log is cut in segments of 8 MiB
     "KiB in metadata/tables": 3 * 4 * KIB,
-    "KiB of memory": 64 * KIB,  # caches fill, and freed memory is kept for a while
+    f"KiB of memory in {STORAGE}": 24 * KIB,  # freed buffers are kept until the process is idle
+    f"KiB of memory in {GATEWAY}": 24 * KIB,
+    f"KiB of memory in {OTHERS}": 4 * KIB,
     "threads": 32,  # a pool starts them when it first needs them
     "descriptors": 16,  # so do the pools of connections
     OBJECTS: 2000,
@@ -162,7 +167,9 @@ class Churn:
         found = Counter[str]()
         for pid in self._side.running[0].family():
             status = Path(f"/proc/{pid}/status").read_text()
-            found["KiB of memory"] += int(re.findall(r"^RssAnon:\s+(\d+)", status, re.MULTILINE)[0])
+            name = Path(f"/proc/{pid}/comm").read_text().strip()
+            memory = int(re.findall(r"^RssAnon:\s+(\d+)", status, re.MULTILINE)[0])
+            found[f"KiB of memory in {name if name in (STORAGE, GATEWAY) else OTHERS}"] += memory
             found["threads"] += len(os.listdir(f"/proc/{pid}/task"))
             for path in Path(f"/proc/{pid}/fd").iterdir():
                 with suppress(FileNotFoundError):  # it was closed just now
