@@ -37,9 +37,7 @@ LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are 
 GROWTH = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
-FIND_UNREADABLE = Advice(
-    "See which files are affected.", "Do not erase any disk that is missing or has failed.", (("dfs", "fsck"),)
-)
+FIND_UNREADABLE = Advice("See which files are affected.", "Keep every missing or failed disk.", (("dfs", "fsck"),))
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
     "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",

@@ -9,12 +9,13 @@ The product itself may let three things go:
 - The pieces of a deleted file, after the time of the trash.  If a fork was open at the delete, that must have ended.
 - An entry that an event has taken from other drives, and that is left in logs only.  No member knows that it was
   committed, so Raft may overwrite it.
-- At `dfs meta discard`, an entry that the owner has chosen against, or that a recovery has left behind.
+- At the owner's `dfs meta discard`, entries on that drive, but no piece.  The served state may show such a change
+  without having its entry, as it does with the files that a recovery has added.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from dfs.protocol.audit_lines import Line
@@ -110,7 +111,7 @@ class Ledger:
             for change in self.changes:
                 is_gone = change in held.entries and change not in left.entries
                 is_unknown_to_raft = change in self.thinned and change not in applied_before
-                if is_gone and drive in self._discarding and not self._is_needed(change, applied_before):
+                if is_gone and drive in self._discarding:
                     self.thinned[change] = self._discarding[drive]
                 elif is_gone and not is_unknown_to_raft:
                     self._report(f"dfs {how} the last entry of {change}")
@@ -121,10 +122,6 @@ class Ledger:
                 is_needed = not all(gives_chunk(left.pieces, file.file_id, chunk) for chunk in chunks)
                 if is_needed and not self._may_go(file):
                     self._report(f"dfs {how} a last piece of {file.name}")
-
-    def _is_needed(self, change: Change, applied: Collection[Change]) -> bool:
-        """Whether not even the owner's command may take its last entry: it is known, and nobody chose against it."""
-        return change in applied and change not in self.given_up and change not in self.thinned
 
     def _may_go(self, file: StoredFile) -> bool:
         if file.kept_until is None or self._world.clock.now < file.kept_until:
@@ -150,7 +147,7 @@ class Ledger:
 
     @contextmanager
     def discarding(self, drive: Drive, event: str) -> Iterator[None]:
-        """While `dfs meta discard` runs, entries that the owner has given up may leave this drive."""
+        """While `dfs meta discard` runs, entries may leave this drive."""
         self.audit()
         self._discarding[drive] = event
         try:
