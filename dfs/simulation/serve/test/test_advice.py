@@ -1,6 +1,6 @@
 """Each problem ends when the owner does what it says.  The commands go through the real parser, as they are printed.
 
-`python tools/problems.py` prints what these owners read.
+`python -m dfs.simulation.serve.test.problem_page` prints what these owners read.
 """
 
 import io

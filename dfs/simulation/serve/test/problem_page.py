@@ -1,8 +1,8 @@
 """Prints every problem with its advice, as `dfs status` shows it, for a reader who checks the words.
 
-    python tools/problems.py > problems.md
+    python -m dfs.simulation.serve.test.problem_page > problems.md
 
-The values are real: it runs the tests that dfs.simulation.serve.test.test_advice lists, which takes about a minute, and
+The values are real: it runs the tests that dfs.simulation.serve.test.test_advice lists, which takes two minutes, and
 takes what their owners read and their servers raise.  Made-up clusters add the variants that those tests do not reach.
 """
 
@@ -58,11 +58,11 @@ def from_tests() -> list[Problem]:
     others = test_advice.ELSEWHERE | test_advice.ONLY_RAISED
     kinds = [kind for kind, name in others.items() if isinstance(kind, m.ProblemKind) and ".functional." not in name]
     names = dict.fromkeys([test_advice.__name__, *(others[kind] for kind in kinds)])
-    result = TestResult()  # type: ignore[no-untyped-call]
-    patcher = MonkeyPatcher((test_advice.AdviceCase, "shown", note_shown), (Alarms, "set", note_alarm))  # type: ignore[no-untyped-call]
-    patcher.runWithPatches(TestLoader().loadByNames(list(names)).run, result)  # type: ignore[no-untyped-call]
+    result = TestResult()
+    patcher = MonkeyPatcher((test_advice.AdviceCase, "shown", note_shown), (Alarms, "set", note_alarm))
+    patcher.runWithPatches(TestLoader().loadByNames(list(names)).run, result)
     for test, failure in (*result.failures, *result.errors):
-        raise SystemExit(f"{test.id()} fails: {failure.getErrorMessage()}")
+        raise SystemExit(f"{test.id()} fails: {failure}")
 
     for alarm in (raised[kind] for kind in kinds if kind in raised):
         is_by_hand = alarm.subject.startswith(("meta-", "chunk-"))
