@@ -21,12 +21,12 @@ class GatewayTests(test_safety.SafetyCase):
         """Its uptime goes on until the next report is due, so `dfs top` finds rates of zero."""
         self.report("idle")
         uptimes = []
-        for seconds in 0.5, 2.0, 3.0, 2.0:
+        for seconds in 0.5, 2.0, 4.0, 2.0:
             self.wait(seconds)
             uptimes.append(self.uptime_ms())
         self.assertEqual(uptimes[0], 0)
         self.assertApproximates(uptimes[1], 1500, 200)
-        self.assertEqual(uptimes[2:], [3000, 3000])
+        self.assertEqual(uptimes[2:], [5000, 5000])
 
     def test_leaves_with_its_machine(self):
         """A silent gateway is forgotten with the last chunk server of its machine.  One that has no such neighbour, or
