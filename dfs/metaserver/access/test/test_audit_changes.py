@@ -121,6 +121,13 @@ class OutcomeTests(ChangeCase):
         moves = [(line["user"], line["names"]) for line in self.lines() if line["request"] == "RenameFolder"]
         self.assertEqual(moves, [("ann", [f"box/a/{number}", f"box/b/{number}"]) for number in range(5)])
 
+    def test_expiry(self):
+        """A file that a rule deletes has a line without a user."""
+        self.do(self.ann.upload(b"", "box/a"))
+        self.do(self.admin.folders.set_expiry("box/", [m.ExpiryRule("box/", 1000)]))
+        self.do(self.cluster.until(lambda: not self.cluster.meta_servers()[0][1]._machine.head.files, 120.0, "expiry"))
+        self.assertEqual(self.told()[-1], (None, DELETE, "box/a", "ok"))
+
     def test_copy_in_the_file(self):
         """Programs that follow audit.log, and older clients, get the same line."""
         self.do(self.ann.upload(b"x", "box/a"))
