@@ -36,7 +36,7 @@ from dfs.runtime.units import format_size
 from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
 
-SHARED_MODULES = (*PLUGINS.values(), "dfs.kv.semidbm_store")
+SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it

@@ -54,11 +54,11 @@ _GRANTS, _READS, _REMOVALS, _RECEIPTS = b"dfs grant 1", b"dfs read 1", b"dfs rem
 
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
-    from cryptography.hazmat.primitives.hashes import SHA256  # clients, which have no key, start without it
-    from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+    from Crypto.Hash import SHA256  # clients, which have no key, start without it
+    from Crypto.Protocol.KDF import HKDF
 
-    keys = HKDF(SHA256(), count * KEY_LENGTH, salt, context).derive(key)
-    return [keys[at : at + KEY_LENGTH] for at in range(0, len(keys), KEY_LENGTH)]
+    keys = HKDF(key, KEY_LENGTH, salt, SHA256, count, context)
+    return [keys] if isinstance(keys, bytes) else keys
 
 
 def _mac(key: bytes, data: bytes) -> bytes:
