@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
 from twisted.python.failure import Failure
 
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.locks import Lock, Semaphore
 
 T = TypeVar("T")
@@ -54,12 +55,15 @@ async def cancel_all(reactor: Any, works: Iterable[Deferred[Any]]) -> None:
     if not (running := list(works)):
         return
     ended = DeferredList(running, consumeErrors=True)
-    try:
+    with Afterwards(lambda: cancel_each(running)):
         await pause(reactor, 0.0)
-    finally:
-        for each in running:
-            each.cancel()
     await ended
+
+
+def cancel_each(works: Iterable[Deferred[Any]]) -> None:
+    """Cancel the Deferreds now, without waiting for their ends."""
+    for each in works:
+        each.cancel()
 
 
 async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
@@ -218,21 +222,20 @@ def _tick(reactor: Any, seconds: float, look: Callable[[], None], timers: list[A
 async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:
     """Wait for the end of ``work``, good or bad, but not longer; then cancel it."""
     ended: Deferred[None] = Deferred()
-    is_waiting = True
 
     def end(_: object) -> None:
-        if is_waiting and not ended.called:
+        if not ended.called:
             ended.callback(None)
 
-    late = reactor.callLater(seconds, end, None)
-    work.addBoth(end)  # type: ignore[unused-awaitable]  # `ended` tells
-    try:
-        await ended
-    finally:
-        is_waiting = False  # if the collector is closing this coroutine, the cancel must not resume it
+    def give_up() -> None:
         if late.active():
             late.cancel()
         work.cancel()
+
+    late = reactor.callLater(seconds, end, None)
+    work.addBoth(end)  # type: ignore[unused-awaitable]  # `ended` tells
+    with Afterwards(give_up):
+        await ended
 
 
 async def unless_late(reactor: Any, seconds: float, work: Deferred[T]) -> T | None:

@@ -8,6 +8,7 @@
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
     rest.py            how long a routine job rests
     locks.py           a lock and a semaphore for long queues
+    cleanup.py         `finally` for coroutines that the garbage collector may close
     address.py         host and port; how to connect to them; names.py: looking host names up
     listening.py       where a server listens; tcp.py: what the kernel knows of a connection
     local_cluster.py   the cluster that `dfs cluster up` has started; paths.py: what is no path of this machine

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from dfs.test.pieces import ROOT, Module, modules
 
 GLOBAL_DRAWS = re.compile(r"random\.(?!Random$|SystemRandom$)\w+$")
+RESUMES = re.compile(r"(?<!timer)(?<!late)\.(cancel|callback|errback)$")
 UNFINISHED = re.compile(r"\b(?:TODO|FIXME|XXX|HACK)\b")
 FOREIGN_PATHS = re.compile(r"(?<![\w.}/])/(?:work|root|home|Users)/")  # what only exists on one person's machine
 
@@ -28,6 +29,15 @@ def swallows(handler: ast.ExceptHandler) -> bool:
     return caught in ("Exception", "BaseException") and all(
         isinstance(node.value if isinstance(node, ast.Expr) else node, idle) for node in handler.body
     )
+
+
+def resuming_cleanups(function: ast.AST) -> list[ast.Call]:
+    """The calls in a coroutine's ``finally`` blocks that fire or cancel a Deferred.  A timer may be cancelled."""
+    if not isinstance(function, ast.AsyncFunctionDef):
+        return []
+    cleanups = [line for node in ast.walk(function) if isinstance(node, ast.Try) for line in node.finalbody]
+    calls = [node for line in cleanups for node in ast.walk(line) if isinstance(node, ast.Call)]
+    return [call for call in calls if RESUMES.search(ast.unparse(call.func))]
 
 
 class StyleTests(SynchronousTestCase):
@@ -103,6 +113,19 @@ class StyleTests(SynchronousTestCase):
                 if handler.type is None or (not module.of_tests and swallows(handler))
             ),
             "swallowed errors",
+        )
+
+    def test_collector_resumes_no_coroutine(self) -> None:
+        """Such a clean-up uses dfs.runtime.cleanup, or an unrelated test fails when the garbage collector runs it."""
+        self.nowhere(
+            (
+                f"{module.name}:{call.lineno}"
+                for module in modules()
+                if module.production
+                for function in module.functions()
+                for call in resuming_cleanups(function)
+            ),
+            "a Deferred is fired or cancelled in `finally`",
         )
 
     def test_no_global_chance(self) -> None:
@@ -204,6 +227,12 @@ class OwnTests(SynchronousTestCase):
         self.assertTrue(seen("BaseException as e", "'why'"))
         self.assertFalse(seen("Exception", "log.failure('x')"))
         self.assertFalse(seen("ValueError", "pass"))
+
+    def test_resuming_cleanup_is_seen(self) -> None:
+        """Cancelling work in ``finally`` is seen, and cancelling a timer is not."""
+        sample = "async def f():\n    try:\n        await g()\n    finally:\n        {}.cancel()\n"
+        self.assertTrue(resuming_cleanups(self.parsed(sample.format("work")).tree.body[0]))
+        self.assertFalse(resuming_cleanups(self.parsed(sample.format("timer")).tree.body[0]))
 
     def test_levels_of_import(self) -> None:
         """An import in a function counts as such, one in a class or a condition runs at import."""

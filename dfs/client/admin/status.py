@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
 from dfs.client.admin.mirrors import status_of
-from dfs.client.concurrency import after, at_most, cancellable
+from dfs.client.concurrency import after, at_most, cancel_each, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.client.health.advice import START_SERVE
@@ -49,6 +49,7 @@ from dfs.protocol.redundancy import safe_scheme
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
@@ -120,7 +121,7 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
         if not enough.called:
             enough.callback(None)
 
-    try:
+    with Afterwards(lambda: cancel_each(asking)):
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
         everyone = DeferredList(asking, consumeErrors=True)
         await cancellable(DeferredList([after(everyone), enough], fireOnOneCallback=True, consumeErrors=True))
@@ -131,9 +132,6 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
             if not each.called:
                 looking = runtime.names.is_looking(parse_address(address).host)
                 problems[address] = f"{address}: {'its name is still being looked up' if looking else 'no answer yet'}"
-    finally:
-        for each in asking:
-            each.cancel()
     if refusals and not views:
         raise refusals[0]
     return views

@@ -19,6 +19,7 @@ from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.route import PIECE, FlatRoute
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE
 from dfs.protocol.messages import FileInfo
+from dfs.runtime.cleanup import Afterwards
 
 AHEAD = 12 << 20
 """Bytes of a large file that are read while the target takes the ones before.  That keeps a far link busy."""
@@ -75,15 +76,12 @@ class ToCluster(FlatRoute):
                 return 0
             reads: deque[Deferred[bytes]] = deque()
             pieces = self._pieces(file, reads, advance)
-            try:
+            with Afterwards(lambda: _drop(reads)):
                 await self.target.upload(
                     b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
                     properties=lambda: properties,  # from a function, so that the ETag is kept
                     replication=self.options.replication, chunk_size=info.chunk_size if info.count else None,
                 )  # fmt: skip
-            finally:
-                for unwanted in list(reads):
-                    unwanted.addErrback(lambda failure: failure.trap(DFSError, CancelledError)).cancel()
             return file.size
 
     async def _pieces(
@@ -109,3 +107,9 @@ class ToCluster(FlatRoute):
 def _described(info: FileInfo) -> object:
     properties = objects.for_other_cluster(info)
     return properties.modified_ns, objects.essence(properties)
+
+
+def _drop(reads: deque[Deferred[bytes]]) -> None:
+    """Cancel the reads whose bytes nobody will take."""
+    for unwanted in list(reads):
+        unwanted.addErrback(lambda failure: failure.trap(DFSError, CancelledError)).cancel()

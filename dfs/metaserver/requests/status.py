@@ -46,6 +46,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.rights.judge import Principal
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.ticker import Ticker
 
 REFRESH = 1.0
@@ -189,20 +190,22 @@ class StatusRequests:
             reading = Deferred.fromCoroutine(self._read())
             self._reading = reading if not reading.called else None
 
+    def _end_reading(self) -> None:
+        self._reading = None
+        waiting, self._waiting = self._waiting, []
+        for waiter in waiting:
+            if not waiter.called:
+                waiter.callback(None)
+
     async def _read(self) -> None:
         applied, now = self._services.database.applied, self._services.seconds()
-        try:
-            if self._view is None or applied != self._as_of or now - self._looked_at >= LOOK_AGAIN:
-                self._view = await self._services.database.look(self._look)
-                self._as_of, self._looked_at = applied, now
-        except (RaftError, StoreError):
-            return  # starting or stopping: the last view counts
-        finally:
-            self._reading = None
-            waiting, self._waiting = self._waiting, []
-            for waiter in waiting:
-                if not waiter.called:
-                    waiter.callback(None)
+        with Afterwards(self._end_reading):
+            try:
+                if self._view is None or applied != self._as_of or now - self._looked_at >= LOOK_AGAIN:
+                    self._view = await self._services.database.look(self._look)
+                    self._as_of, self._looked_at = applied, now
+            except (RaftError, StoreError):
+                return  # starting or stopping: the last view counts
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)
         self._services.disk_space.tables = self._services.roster.tables = self._view.length

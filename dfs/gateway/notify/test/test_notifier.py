@@ -1,7 +1,5 @@
 """Who sends what, with several gateways on a simulated cluster."""
 
-import gc
-
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -36,12 +34,6 @@ class NotifierCase(SynchronousTestCase):
             self.boot(name)
             self.world.run(5.0)
         self.assertEqual(self.sender(), "a")
-
-    def tearDown(self):
-        """The collector closes a crashed host's coroutines in any order, so one may cancel another that is closed."""
-        gc.collect()
-        for failure in self.flushLoggedErrors(RuntimeError):
-            self.assertEqual(str(failure.value), "cannot reuse already awaited coroutine")
 
     def boot(self, name, login=None):
         config = GatewayConfig((self.cluster.meta_addresses,), login or self.cluster.login)
