@@ -116,6 +116,7 @@ class DiskSpace:
         self.is_short = is_bare or self._raft.is_full or own < (part if self.is_short else part * 3 // 4)
         self.is_tight = self.is_short or own < part * 5 // 4
         if self.is_short:
+            self.ticker.rest(1)  # also on an idle cluster, because refused uploads wait for the space to return
             sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
         else:
