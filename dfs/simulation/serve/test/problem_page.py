@@ -41,7 +41,6 @@ DETAILS = {Cause.TRANSIENT: "/data", Cause.SAME_DEVICE: "/mnt/1", Cause.CLONE: "
 
 
 def from_tests() -> list[Problem]:
-    """Raises SystemExit if a test fails."""
     found: list[Problem] = []
     raised: dict[m.ProblemKind, m.Alarm] = {}
     shown = test_advice.AdviceCase.shown
@@ -62,7 +61,7 @@ def from_tests() -> list[Problem]:
     patcher = MonkeyPatcher((test_advice.AdviceCase, "shown", note_shown), (Alarms, "set", note_alarm))
     patcher.runWithPatches(TestLoader().loadByNames(list(names)).run, result)
     for test, failure in (*result.failures, *result.errors):
-        raise SystemExit(f"{test.id()} fails: {failure}")
+        sys.__stderr__.write(f"the page may lack a problem, because {test.id()} fails: {failure}\n")
 
     for alarm in (raised[kind] for kind in kinds if kind in raised):
         is_by_hand = alarm.subject.startswith(("meta-", "chunk-"))
@@ -106,12 +105,12 @@ def main() -> None:
         with redirect_stdout(nowhere), redirect_stderr(nowhere):
             problems = [*from_tests(), *outages(), *variants()]
 
-    print("# Every problem, as `dfs status` shows it\n\nNames such as nas, nasa and nasb are those of machines.")
+    sys.stdout.write("# Every problem, as `dfs status` shows it\n\nnas, nasa and nasb are the names of machines.\n")
     blocks = sorted({(problem.kind.value, "\n".join(problem_lines(problem))) for problem in problems})
     for number, (_, block) in enumerate(blocks, 1):
-        print(f"\n## {number}\n\n```\n{block}\n```")
+        sys.stdout.write(f"\n## {number}\n\n```\n{block}\n```\n")
     if missing := set(m.ProblemKind) - {problem.kind for problem in problems} - test_advice.NEVER_RAISED:
-        print(f"not shown: {', '.join(sorted(missing))}", file=sys.stderr)
+        sys.stdout.write(f"\nNot shown: {', '.join(sorted(missing))}.\n")
 
 
 if __name__ == "__main__":

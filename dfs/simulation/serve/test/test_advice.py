@@ -26,7 +26,6 @@ from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import NodeState
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import index_memory
@@ -260,7 +259,7 @@ class DiskTests(AdviceCase):
 
     @ends(Kind.DRAIN, Kind.HEALING)
     def test_no_place_for_a_copy(self):
-        """A file has a copy on every disk.  So a drain is ended, and after a removal a disk is added."""
+        """A file has a copy on every disk.  So a drain is ended, and beside a full disk another one is added."""
         nas = self.machine(4)
         self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(2)))
         self.ask(lambda client: client.upload(b"everywhere", "files/wide", replication=4))
@@ -269,10 +268,9 @@ class DiskTests(AdviceCase):
         self.type(self.shown(Kind.DRAIN, f"{FOUR} on nasa").advice[-1])
         self.assert_ends()
 
-        nas.pull(FOUR)
-        self.look(lambda health: health.layout.in_state(NodeState.DEAD))
-        self.ask(lambda client: client.operator.change(name, m.NodeChange.REMOVE))
-        nas.detach(FOUR)
+        nas.drives[FOUR].files.fill(0)
+        self.wait(DEAD_AFTER)
+        self.ask(lambda client: client.upload(b"everywhere", "files/wider", replication=4))
         self.shown(Kind.HEALING, "Add a disk")
         self.add_disk(nas)
         self.wait(5.0)
