@@ -300,7 +300,7 @@ class _Finder:
         """Disks that only threaten the trash are the problem FULL."""
         if (trash := self._facts.trash) is None:
             return
-        ended = f"It has erased {count(trash.cut.files, 'deleted file')} too soon." if trash.cut else ""
+        ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
         if trash.threat is not None and (trash.cut or trash.threat is not TrashCause.DISKS):
             cause, summary = trash.threat, "The trash ends early"
             effect = joined(ended, sentence_of(trash_warning(trash)))

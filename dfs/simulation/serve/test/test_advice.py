@@ -225,6 +225,8 @@ class DiskTests(AdviceCase):
     def test_one_of_four(self):
         """A failed disk is replaced.  Another one is retired, and left out of the next start."""
         nas = self.machine(4)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(2)))
+        self.wait(DEAD_AFTER)
         nas.pull(ONE)
         self.shown(Kind.DISK, f"mount an empty disk at {ONE}")
         self.owner.replace(nas, ONE)
