@@ -8,6 +8,7 @@ from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
+from dfs.metaserver.background.warnings import REPORT_LASTS
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
@@ -361,5 +362,5 @@ class LabelTests(SafetyCase):
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
         (problem,) = self.health().problems
         self.assertEqual((problem.kind, problem.subject), ("unused-folder", f"{host}:/mnt/b"))
-        self.wait(35)
+        self.wait(REPORT_LASTS + 5)
         self.assertEqual(self.health().problems, ())
