@@ -362,5 +362,5 @@ class LabelTests(SafetyCase):
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
         (problem,) = self.health().problems
         self.assertEqual((problem.kind, problem.subject), ("unused-folder", f"{host}:/mnt/b"))
-        self.wait(REPORT_LASTS + 5)
+        self.wait(2 * REPORT_LASTS)  # an idle leader looks at its alarms seldom
         self.assertEqual(self.health().problems, ())
