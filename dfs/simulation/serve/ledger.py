@@ -9,8 +9,8 @@ The product itself may let three things go:
 - The pieces of a deleted file, after the time of the trash.  If a fork was open at the delete, that must have ended.
 - An entry that an event has taken from other drives, and that is left in logs only.  No member knows that it was
   committed, so Raft may overwrite it.
-- At the owner's `dfs meta discard`, entries on that drive, but no piece.  The served state may show such a change
-  without having its entry, as it does with the files that a recovery has added.
+- At a `dfs meta discard` of which status has warned, the entry of a change that is lost or given up already, or that
+  the served state shows.  A file that a recovery has added is served under another entry.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class Ledger:
         self._reader = DriveReader()
         self._held: dict[Drive, Holdings] = {}
         self._is_audit_due = False
-        self._discarding: dict[Drive, str] = {}  # the event, by drive
+        self._discardable: dict[tuple[Drive, Change], str] = {}  # with the event that may take that entry
 
     # ---- what the drives hold
 
@@ -111,8 +111,8 @@ class Ledger:
             for change in self.changes:
                 is_gone = change in held.entries and change not in left.entries
                 is_unknown_to_raft = change in self.thinned and change not in applied_before
-                if is_gone and drive in self._discarding:
-                    self.thinned[change] = self._discarding[drive]
+                if is_gone and (drive, change) in self._discardable:
+                    self.thinned[change] = self._discardable[drive, change]
                 elif is_gone and not is_unknown_to_raft:
                     self._report(f"dfs {how} the last entry of {change}")
 
@@ -146,15 +146,20 @@ class Ledger:
         self.excuse(name)
 
     @contextmanager
-    def discarding(self, drive: Drive, event: str) -> Iterator[None]:
-        """While `dfs meta discard` runs, entries may leave this drive."""
+    def discarding(self, drive: Drive, event: str, state: ServedState) -> Iterator[None]:
+        """While `dfs meta discard` runs, this drive may lose the entries without which the end would be right.
+
+        :param state: what is served before the command.
+        """
         self.audit()
-        self._discarding[drive] = event
+        held = together(self._held.values())
+        spare = (each for each in self.changes if each.is_shown_by(state) or self._may_be_missing(each, state, held))
+        self._discardable = {(drive, change): event for change in spare}
         try:
             yield
             self.audit()
         finally:
-            del self._discarding[drive]
+            self._discardable = {}
 
     def excuse(self, event: str) -> None:
         """Whatever has gone since the drives were last read was taken by this event."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from posixpath import dirname
 from string import ascii_lowercase
@@ -562,18 +562,35 @@ class Owner:
         return len(retired)
 
     async def discard(self, health: Health, is_wanted: Callable[[Drive], bool] = lambda drive: True) -> int:
-        """Type each `dfs meta discard` that this status prints for such a drive.  Returns how many were obeyed."""
+        """Type each `dfs meta discard` that this status prints for such a drive.  Returns how many were obeyed.
+
+        Raises DFSError."""
+        with_warning = [step for problem in health.problems for step in problem.advice]
         erased = 0
-        for step in (*(step for problem in health.problems for step in problem.advice), *health.advice):
+        for step in (*with_warning, *health.advice):
             for *words, folder in step.commands:
                 machine = self._named_in(step.text) if words == ["dfs", "meta", "discard"] else None
                 drive = machine.drives.get(dirname(folder)) if machine else None
-                if machine and machine.state and machine.service and drive and is_wanted(drive):
-                    self.world.note(f"the owner discards {folder} on {machine.name}")
-                    with self.ledger.discarding(drive, f"the owner has discarded {folder}"), suppress(CommandFailed):
-                        await machine.service.discard(folder)
-                        erased += 1
+                if machine and machine.state and drive and is_wanted(drive):
+                    erased += await self._discard(machine, drive, folder, is_warned=step in with_warning)
         return erased
+
+    async def _discard(self, machine: ServedMachine, drive: Drive, folder: str, is_warned: bool) -> bool:
+        """Without a warning the ledger is not told, so whatever leaves the drive counts against the product."""
+        allowance: AbstractContextManager[None] = nullcontext()
+        if is_warned:
+            async with self.client(machine) as client:
+                state = await self.served_state(client)
+            allowance = self.ledger.discarding(drive, f"the owner has discarded {folder}", state)
+        if machine.state is None or machine.service is None:
+            return False
+
+        self.world.note(f"the owner discards {folder} on {machine.name}")
+        with allowance, suppress(CommandFailed):
+            await machine.service.discard(folder)
+            self.ledger.audit()
+            return True
+        return False
 
     async def undrain(self, at: ServedMachine, name: str) -> None:
         """`dfs node undrain`.  Raises DFSError."""

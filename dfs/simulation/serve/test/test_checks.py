@@ -53,6 +53,17 @@ class LedgerTests(CheckCase):
         kinds = [each.split()[-3] for each in self.erase(nas, ONE, METADATA)]
         self.assertEqual(kinds, ["upload", "rename", "delete", "key", "revocation"])
 
+    def test_discard(self):
+        """It may take the entry of a change that is served or was given up, and of no other."""
+        nas = self.machine(1)
+        self.do(self.owner.add_user(nas))
+        self.do(self.owner.rename(nas, "files/00"))
+        ledger = self.owner.ledger
+        ledger.given_up[ledger.changes[-1]] = "--from"
+        with ledger.discarding(nas.drives[ONE], "a discard", ServedState(("files/00",), {}, 0)):
+            violations = self.erase(nas, ONE, METADATA)
+        self.assertEqual(violations, ["dfs erased, on nasa drive 1, the last entry of the key of user0"])
+
     def test_audit_log(self):
         """A line that is missing, doubled or false is found."""
         self.machine(1)
