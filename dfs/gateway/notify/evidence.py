@@ -46,9 +46,12 @@ class Evidence:
 
     @property
     def is_well(self) -> bool:
-        """Whether a heartbeat may say so."""
+        """Whether a heartbeat may say so.  An unsafe file system does not count: an owner may stay on it for years,
+        and heartbeats that never come could not tell of a dead machine."""
         health = self._complete()
-        return health is not None and not health.problems and health.can_upload is not False
+        if health is None or health.can_upload is False:
+            return False
+        return all(problem.kind is ProblemKind.UNSAFE_FOLDER for problem in health.problems)
 
     def has_ended(self, problem: Absent) -> bool:
         if (health := self._complete()) is None:

@@ -154,6 +154,13 @@ class ProblemTests(SynchronousTestCase):
             self.assertFalse(Evidence(judge(given)).is_well)
         self.assertFalse(Evidence().is_well)
 
+    def test_heartbeat_on_an_unsafe_file_system(self):
+        """It goes on, because the owner may stay there for years, and must still hear of a dead machine."""
+        unsafe = (Alarm(ProblemKind.UNSAFE_FOLDER, "a:/mnt/1", "/mnt/1 is on a mergerfs pool"),)
+        health = judge(served(files=[COPIES], alarms=unsafe))
+        self.assertEqual((len(health.problems), Evidence(health).is_well), (1, True))
+        self.assertFalse(Evidence(judge(served("dead", files=[COPIES], alarms=unsafe))).is_well)
+
 
 class DeliveryTests(SynchronousTestCase):
     def test_webhook(self):
