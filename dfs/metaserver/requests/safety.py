@@ -54,9 +54,15 @@ class SafetyRequests:
         command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])
         if command.labels:
             await self._database.propose(command, m.Done)
-        if report.unused != (former.unused if former else ()):  # a start asks for the health next, which shows them
+        # A start asks for the health next, and the next round of an idle leader is far off.
+        if _troubles(report) != _troubles(former or m.ReportDisks(report.host, (), (), ())):
             await leader.run("warnings")
         return m.Done()
+
+
+def _troubles(report: m.ReportDisks) -> tuple[object, ...]:
+    """The parts of a machine's report that raise alarms."""
+    return report.unused, report.unsafe, report.shortage, report.stray
 
 
 def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:

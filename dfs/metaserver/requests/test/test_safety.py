@@ -344,6 +344,19 @@ class LabelTests(SafetyCase):
             self.do(self.fs.monitor.report_disks(ReportDisks(host, (), (), unused)))
             self.assertEqual([each.kind for each in self.health().problems], ["unused-folder"] * len(unused))
 
+    def test_other_reports_show_at_once(self):
+        """They do not wait for the slow rounds of an idle leader either."""
+        sound = ReportDisks(self.health().layout.disks[0].host, (), (), ())
+        self.cluster.leader().program._service.leader.periodic["warnings"].stop()
+        for kind, report in (
+            ("unsafe-folder", evolve(sound, unsafe=(UnusedFolder("/mnt/b", "/mnt/b is on a mergerfs pool"),))),
+            ("memory", evolve(sound, shortage="a server was killed for lack of memory")),
+            ("split-brain", evolve(sound, stray="10.9.9.9")),
+        ):
+            for given, expected in (report, [kind]), (sound, []):
+                self.do(self.fs.monitor.report_disks(given))
+                self.assertEqual([each.kind for each in self.health().problems], expected)
+
     def test_exposed_folder(self):
         """A folder that MinIO could erase is a problem of its own kind."""
         self.report(unused=(UnusedFolder("/mnt/b", "MinIO can erase /mnt/b", is_exposed=True),))
