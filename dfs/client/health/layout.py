@@ -261,6 +261,11 @@ class Layout:
             return disk.name
         return f"{disk.path} on {self.machine_name(disk.host)}"
 
+    def folder_name(self, place: str) -> str:
+        """HOST:PATH in the manner of :meth:`disk_name`.  Anything else stays, and so does a foreign host."""
+        host, is_folder, path = place.partition(":/")
+        return f"/{path} on {self.machine_name(host)}" if is_folder and host in self.machines else place
+
     @property
     def has_mount_points(self) -> bool:
         """Whether the owner knows every disk by its mount point."""

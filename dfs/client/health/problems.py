@@ -8,6 +8,7 @@ its problem explains, and only the alarms that are left become problems of their
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from posixpath import dirname
 
 from attrs import evolve
 
@@ -157,11 +158,19 @@ class _Finder:
                 summary = f"The metadata server of the former disk {member.disk} is being removed."
                 yield Problem(Kind.DISK, member.disk, Tone.DOUBT, summary, "", (advice.WAIT,), (member.disk,))
                 continue
-            said = self._take(member.name, *OF_A_MEMBER) or sentence_of(self._why_silent(member))
+            said = self._take(member.name, *OF_A_MEMBER)
+            if not said and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it
+                continue
+            said = said or sentence_of(self._why_silent(member))
             kind, subject = (Kind.DISK, member.disk) if member.disk else (Kind.MEMBER, member.name)
             summary = f"The metadata server {self._place(member)} does not answer."
             todo = (advice.start_members([member], self._layout),)
             yield Problem(kind, subject, Tone.DOUBT, summary, said, todo, (member.disk,) if member.disk else ())
+
+    def _holds_other_state(self, member: Member) -> bool:
+        """Whether the member's disk has the other side of a fork."""
+        witnesses = (subject for kind, subject in self._alarms if kind is Kind.FORKED)
+        return f"{member.host}:{member.path}" in map(dirname, witnesses)
 
     # ---- disks and machines
 
@@ -345,6 +354,7 @@ class _Finder:
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 sentence, _, sides = sentence.partition(": ")
+                sides = sides.replace(subject, layout.folder_name(subject))
                 subject, where = "", joined(sides and f"{sides}.", where)  # it stays one when a better witness is found
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
 

@@ -78,7 +78,7 @@ class PutBackTests(ForkCase):
         """The served side goes on, and one problem shows both.  No id is issued twice (S85)."""
         nas = self.two_of_three_put_back()
         (problem,) = self.do(self.owner.health()).problems
-        self.assertIn(f"{nas.host.ip}:/mnt/3/{SET_ASIDE} holds changes", problem.effect)
+        self.assertIn(f"/mnt/3/{SET_ASIDE} on nasa holds changes", problem.effect)
         self.assertIn("forked at 2023-11-14", problem.summary)
         self.assertRegex(problem.effect, r"that side: .*, until .* served side: 1 file stored, until")
         self.assertEqual(self.names(), ["files/00", "files/02"])
