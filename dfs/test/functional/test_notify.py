@@ -1,5 +1,6 @@
 """A real cluster tells of trouble: by webhook, by exit code and by /health."""
 
+import json
 import os
 import signal
 from contextlib import closing
@@ -92,3 +93,38 @@ class ServedNotifyTests(ServeCase):
         self.until(lambda: len(receiver.calls) > 1, "the notice after the restart", 90)
         told = [(body["event"], body["kind"], body["gateway"]) for _, _, body in receiver.calls]
         self.assertEqual(told, [("began", "no-leader", f"{self.address(3)}:9443")] * 2)
+
+    def test_cause_in_console_and_webhook(self):
+        """Two of three disks go away.  The log, status, the console and the webhook name the same cause."""
+        receiver = Receiver(self)
+        disks = self.disks("one", "two", "three")
+        served = self.serve(1, disks)
+        self.dfs("notify", "add", f"http://{receiver.address}/")
+        self.dfs("notify", "test")
+        key, secret = self.admin_keys()
+        session, cookie = self.console("login", {"X-Dfs-Token": "none"}, {"key": key, "secret": secret})
+        signed_in = {"X-Dfs-Token": session["token"], "Cookie": cookie.partition(";")[0]}
+        self.until(lambda: len(self.seats()) == 3, "three members")
+
+        self.unplug(*disks[:2])
+        advice = f"dfs serve --recover {' '.join(disks)}"
+        self.until(lambda: advice in served.errors, "the cause in the log", 90)
+        verdict = self.until(lambda: self.verdict_with(advice, signed_in), "the cause in the console")
+        summary = verdict["headline"]
+        self.assertIn(summary, served.errors)
+        self.assertIn(summary, self.run_dfs("status", "--dir", self.dir).stdout.decode())
+        self.until(lambda: any(summary in each for each in receiver.messages("began")), "the cause in a notice", 90)
+        self.assertIn(f"{disks[0]} on m1 and {disks[1]} on m1", receiver.messages("began")[-1])
+
+    def verdict_with(self, command, headers):
+        """The console's verdict if it advises this command, else None."""
+        verdict = self.console("health", headers)[0]["verdict"]
+        return verdict if command in [step["command"] for step in verdict["advice"]] else None
+
+    def console(self, route, headers, given=None):
+        """The answer of the first machine's console, and the cookie that it sets."""
+        method = "POST" if given else "GET"
+        with closing(HTTPConnection(self.address(1), 9000, timeout=TIMEOUT)) as connection:
+            connection.request(method, f"/_console/api/{route}", given and json.dumps(given), headers)
+            answer = connection.getresponse()
+            return json.loads(answer.read()), answer.getheader("Set-Cookie")
