@@ -94,13 +94,18 @@ def follow(disk: IDisk, folder: str, machine: MetadataMachine) -> None:
     machine.synced(machine.lineage)
 
 
+def has_log_or_tables(disk: IDisk, folder: str) -> bool:
+    """Whether a member has ever been started in this folder.  Raises DiskError."""
+    return has_log(disk, f"{folder}/raft") or disk.exists(f"{folder}/tables/STORE")
+
+
 def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
     """None if it cannot be known, as in a folder that a release before 0.5.0 has left.
 
     A log that is damaged is of no use to anybody, so the file alone counts then."""
     lineage = read_file(disk, folder)
     try:
-        if lineage is None and not has_log(disk, f"{folder}/raft") and not disk.exists(f"{folder}/tables/STORE"):
+        if lineage is None and not has_log_or_tables(disk, folder):
             return NOTHING
         with closing(open_log(disk, f"{folder}/raft")) as log:
             if not log.last_index:  # either a new member has received nothing, or the log was cut

@@ -27,10 +27,11 @@ def check_owner(folder: str, made_first: str) -> None:
         return  # a new folder; one that cannot be read is refused by whoever reads it
     if os.geteuid() == 0 and owner != 0 and owner_of_new_files(folder) != owner:
         name = name_of(owner)
-        raise SettingError(
-            f"{folder} belongs to {name}, who could not use it after root has written there: start the server as "
-            f"{name}, or give the folder to root with `chown -R root {shlex.quote(folder)}`"
-        )
+        if not _has_account(owner):  # so no service runs as that user, and the folder may change hands
+            cure = f"start the server as {name}, or give the folder to root with `chown -R root {shlex.quote(folder)}`"
+        else:
+            cure = f"run this command as {name}, with `sudo -u {name}` before it"
+        raise SettingError(f"{folder} belongs to {name}, who could not use it after root has written there: {cure}")
 
 
 def owner_of_new_files(folder: str) -> int:
@@ -44,10 +45,15 @@ def owner_of_new_files(folder: str) -> int:
 
 def name_of(user: int) -> str:
     """The user's name, or the number where there is none."""
+    return pwd.getpwuid(user).pw_name if _has_account(user) else f"user {user}"
+
+
+def _has_account(user: int) -> bool:
     try:
-        return pwd.getpwuid(user).pw_name
+        pwd.getpwuid(user)
     except KeyError:
-        return f"user {user}"
+        return False
+    return True
 
 
 def copy_access(old: str, new: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import shlex
 from collections.abc import Callable, Collection, Sequence
 from typing import TypeVar
@@ -13,12 +14,13 @@ from attrs import evolve, field, frozen
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import is_encrypted
 from dfs.client.logins import ADMIN_FILE
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.marks import LOG_MARK
 from dfs.disk.small_files import read_file
 from dfs.metaserver.damaged_tables import was_damaged
+from dfs.metaserver.lineage_file import has_log_or_tables
 from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.security import sealing
 from dfs.protocol.security.ring import Ring
@@ -36,6 +38,7 @@ T = TypeVar("T")
 RECOVER_FILE = "recover.requested"
 DISCARD_FILE = "discard.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
+_OWN_NAME = re.compile(rf"{re.escape(SET_ASIDE)}(\.\d{{1,3}})?")
 
 LOOKED_AT = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
 """The entries of a disk that :func:`look` reads.  What it reads in the two folders is replaced as a whole."""
@@ -142,12 +145,31 @@ def _look_at_disk(
         damaged=tuple(name for name in expected if name not in found and name not in sound),
         has_metadata=METADATA in names,
         has_damaged_tables=METADATA in names and _has_damaged_tables(folder),
-        set_aside=tuple(sorted(name for name in names if name.startswith(SET_ASIDE))),
+        set_aside=tuple(sorted(name for name in names if _is_set_aside(folder, name))),
         is_sealed=any(sealing.sealed_content(f"{root}/{name}", files) for name in sound),
         is_plain=_is_plain(folder),
         space=files.space(root),
         hardware=system.hardware(folder.file_system.device),
     )
+
+
+def _is_set_aside(folder: Folder, name: str) -> bool:
+    """Whether an entry of a disk is the folder of a former member.
+
+    Under a name that dfs does not give, it must look like one.  The owner's archive of such a folder would otherwise
+    pass for a member that has received nothing, and be erased."""
+    if not name.startswith(SET_ASIDE):
+        return False
+    if _OWN_NAME.fullmatch(name):
+        return True
+
+    path = f"{folder.root}/{name}"
+    try:
+        return folder.files.stat(path).is_folder and has_log_or_tables(folder.files, path)
+    except NotFound:
+        return False
+    except DiskError:  # a folder that cannot be read is kept, and reported
+        return True
 
 
 def _read_copies(

@@ -81,7 +81,6 @@ def outage(machine: Machine, cause: OutageCause, places: Iterable[str] = (), not
         metadata=text(options.metadata),
         disk_key_file=text(options.disk_keys.path) if options.disk_keys else "",
         platform=platform(),
-        spare_port=machine.spare_port,
     )
     looked_at = (disk for disk in machine.disks if (disk.contents or disk.problem) and not machine.is_unplugged(disk))
     troubles = [_why_unused(disk.path, trouble, False) for disk in looked_at if (trouble := machine.trouble(disk))]

@@ -7,7 +7,7 @@ import re
 import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from itertools import cycle
 from typing import Any
 
@@ -24,7 +24,7 @@ from dfs.erasing.rule import Verdict
 from dfs.kv.engines import AUTO
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import Lineage
-from dfs.protocol.messages import SPARE_PORT, ServeOutage
+from dfs.protocol.messages import ServeOutage
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -298,8 +298,9 @@ class Machine:
         notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
         notes += [key_on_disk(keys.path, path) for path in self.options.folders]
         saved = os.path.dirname(path_of(b""))
+        cure = "make that a symbolic link to a private folder on another disk"  # a service has none of our variables
         notes += [
-            f"whoever takes the disk of {path} gets admin's login in {saved}: set XDG_CONFIG_HOME to another disk"
+            f"whoever takes the disk of {path} gets admin's login in {saved}: {cure}"
             for path in self.options.folders
             if share_a_disk(saved, path)
         ]
@@ -463,13 +464,6 @@ class Machine:
             self._published = outage
             cluster = bytes.fromhex(self.cluster) if self.key else NO_CLUSTER
             await self._runtime.threads.run(self._system.publish, cluster, outage)
-
-    @cached_property
-    def spare_port(self) -> int:
-        """One at which a second gateway could listen on the loopback address."""
-        ports = range(SPARE_PORT, SPARE_PORT + 100)
-        free = (port for port in ports if not self._system.why_not_free(Address(network.LOOPBACK, port)))
-        return next(free, SPARE_PORT)
 
     def retire(self, disk: Disk, proof: DiskKey) -> Verdict:
         """Give up a disk that the cluster has removed, and have its key erased, if the proof allows that."""

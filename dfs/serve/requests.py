@@ -20,8 +20,9 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.timeout import deadline
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
-from dfs.serve.disk import IN_USE, Disk
-from dfs.serve.machine import Machine
+from dfs.serve.disk import Disk
+from dfs.serve.machine import ENDING, Machine
+from dfs.serve.system import Folder, RealSystem
 
 TIMEOUT = 60.0
 POLL = 0.1
@@ -36,31 +37,36 @@ Handler = Callable[[str], Awaitable[str]]
 # ---- the command's side
 
 
-async def _busy_disk(machine: Machine) -> Disk | None:
-    """One that another `dfs serve` has locked.  Raises CommandFailed."""
-    try:
-        await machine.saved()
-    except CommandFailed:
-        if busy := next((disk for disk in machine.disks if disk.failure == IN_USE), None):
-            return busy
-        raise
-    return None
-
-
 async def send_recover(machine: Machine, runtime: Runtime) -> str:
     """Have the `dfs serve` that runs on these disks recover.  Returns its answer, or "" if none runs.
 
-    Raises CommandFailed."""
+    This locks no disk and saves no record, so root may ask a service of another user.  Raises CommandFailed."""
     if not machine.in_use():
         raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
-    if (busy := await _busy_disk(machine)) is None:
+    if await _served_disk(machine) is None:
+        return ""
+    await pause(runtime.reactor, ENDING)
+    if (served := await _served_disk(machine)) is None:
         return ""
 
     async def is_running() -> bool:
-        await machine.poll_once()
-        return await _busy_disk(machine) is not None
+        return await _served_disk(machine) is not None
 
-    return await _send(Path(busy.path, RECOVER_FILE), machine.options.base, runtime, is_running, STOP)
+    return await _send(Path(served.path, RECOVER_FILE), machine.options.base, runtime, is_running, STOP)
+
+
+async def _served_disk(machine: Machine) -> Disk | None:
+    """One that a running `dfs serve` has locked.  Raises CommandFailed."""
+    for disk, _ in machine.in_use():
+        folder = disk.contents.folder if disk.contents and not disk.problem else None
+        if folder is not None and await disk.lane.run(_is_served, folder):
+            return disk
+    return None
+
+
+def _is_served(folder: Folder) -> bool:
+    """Blocks.  Raises CommandFailed."""
+    return _is_locked(Path(folder.path)) and not RealSystem().is_left_locked(folder)
 
 
 async def send_discard(folder: str, runtime: Runtime) -> str:
@@ -105,7 +111,7 @@ async def _send(
     end = runtime.reactor.seconds() + TIMEOUT
     try:
         answer.unlink(missing_ok=True)
-        _replace(asking, os.fsencode(argument))
+        _leave_request(asking, argument)
         while not answer.exists():
             is_late = runtime.reactor.seconds() > end  # large tables take long
             if not (asking.exists() or _draft(answer).exists() or answer.exists()):
@@ -126,6 +132,21 @@ async def _send(
     if exit_code:
         raise CommandFailed(message, hint, exit_code)
     return str(message)
+
+
+def _leave_request(asking: Path, argument: str) -> None:
+    """Root gives the file to the disk's owner, whose `dfs serve` writes the answer into it.  Raises OSError."""
+    owner = asking.with_name(DISK_FILE).stat().st_uid
+    draft = _draft(asking)
+    try:
+        draft.unlink(missing_ok=True)
+        with draft.open("xb") as file:  # root must not write through a link
+            file.write(os.fsencode(argument))
+            if os.fstat(file.fileno()).st_uid == 0 and owner != 0:
+                os.fchown(file.fileno(), owner, -1)
+        draft.rename(asking)
+    finally:
+        draft.unlink(missing_ok=True)
 
 
 # ---- the side of the running `dfs serve`

@@ -77,12 +77,21 @@ def _ip(text: str) -> str:
     raise argparse.ArgumentTypeError(f"{text!r} is not an IP address of a machine, such as 192.168.1.5")
 
 
-def _door(text: str) -> str:
+def _door(text: str, min_port: int = 1) -> str:
     host, _, port = text.rpartition(":")
     with suppress(ValueError):
-        if port.isdecimal() and 0 < int(port) < 65536:
+        if port.isdecimal() and min_port <= int(port) < 65536:
             return str(Address(str(ip_address(host.strip("[]"))), int(port))) if host else port
     raise argparse.ArgumentTypeError(f"write {text!r} as a port such as 9000, or as in 127.0.0.1:9000")
+
+
+def _s3_door(text: str) -> str:
+    """Port 0 stands for any free one, which only --read-only takes."""
+    return _door(text, min_port=0)
+
+
+def _is_any_port(door: str) -> bool:
+    return int(door.rpartition(":")[2]) == 0
 
 
 def _domains(text: str) -> str:
@@ -180,7 +189,7 @@ def _flags(parser: Parser) -> None:
     add = parser.add_argument
     add("--metadata", metavar="DIR", type=_folder, help="a folder on an SSD, for metadata only (DFS_METADATA)")
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
-    add("--gateway", metavar="[IP:]PORT", type=_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
+    add("--gateway", metavar="[IP:]PORT", type=_s3_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
     add("--https", metavar="[IP:]PORT", type=VARIABLES["https"], help="by HTTPS, or off (DFS_HTTPS; default: 9443)")
     add(
         "--console",
@@ -266,6 +275,8 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
     if options.read_only:
         read_only.check(options)
+    elif options.gateway and _is_any_port(options.gateway):
+        raise UsageError("port 0 of --gateway needs --read-only", "name a port such as 9000, where clients find dfs")
     if options.join == "":
         raise UsageError("--join is empty", NO_INVITATION)
     if options.recover and (options.join or options.install):
@@ -334,6 +345,10 @@ def doors_of(
     """
 
     def place(text: str, host: str) -> Address:
+        if _is_any_port(text):
+            host = text.rpartition(":")[0].strip("[]") or host
+            is_ours = not network.why_not_free(Address(host, 0))  # otherwise the check below says why not
+            return network.free_place(host) if is_ours else Address(host, 0)
         return parse_address(text) if ":" in text else Address(host, int(text))
 
     def why_not_free(door: Address) -> str:
@@ -417,13 +432,13 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if options.existing and not is_there and not options.join:
         await wait_for_disks(machine, tell)
         is_there = True
-    for disk, _ in machine.in_use():
-        await disk.lane.run(check_owner, disk.path, KEY_FILE)
     if is_there:
         await runtime.threads.run(_check_other_machines, machine, options.recover)
     if options.recover and (answer := await requests.send_recover(machine, runtime)):
         tell(answer)
         return 0
+    for disk, _ in machine.in_use():
+        await disk.lane.run(check_owner, disk.path, KEY_FILE)
     for note in machine.encryption_notes():
         tell(note)
     if is_there:

@@ -47,8 +47,9 @@ def recover(line: ServeLine, purpose: str, reason: str, base: str = "") -> Advic
 
 def read_only(line: ServeLine, purpose: str, base: str = "") -> Advice:
     """Advise `dfs serve --read-only`.  Its port is private, because it may accept keys that were revoked since."""
-    ports = "--gateway", f"127.0.0.1:{line.spare_port}", "--https", "off"
-    return _serve(line, purpose, "It changes nothing on the disks.", "--read-only", *_from(base), *ports)
+    ports = "--gateway", "127.0.0.1:0", "--https", "off"
+    reason = "It changes nothing on the disks, and prints its address."
+    return _serve(line, purpose, reason, "--read-only", *_from(base), *ports)
 
 
 def discard(line: ServeLine, purpose: str, reason: str, folder: str) -> Advice:

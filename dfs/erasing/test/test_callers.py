@@ -43,7 +43,7 @@ OTHER_DELETIONS = {
     "serve/disk.py": (1, "the reserved space of a member that is set aside"),
     "serve/read_only.py": (4, "its own copy of a member, in a temporary folder"),
     "serve/record.py": (2, "admin's login and drafts of the key, once the key is sealed"),
-    "serve/requests.py": (5, "the request of a command, and its answer"),
+    "serve/requests.py": (7, "the request of a command, and its answer"),
     "serve/restore.py": (2, "the draft of a recovery, and its note of progress"),
 }
 """By module: how many such calls it has, and what they delete."""

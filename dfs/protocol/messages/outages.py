@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, AtMost, Text
+from dfs.codec.fields import U8, AtMost, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS
@@ -14,7 +14,6 @@ from dfs.protocol.values import Address, NodeName
 MAX_OUTAGES = 4  # machines whose report a member keeps
 MAX_PLACES = 16  # disks, machines or notes in one outage
 OUTAGE_LEVEL = 8
-SPARE_PORT = 9100
 
 _Text = Annotated[str, Text(MAX_LABEL)]
 _Places = Annotated[tuple[_Text, ...], AtMost(MAX_PLACES)]
@@ -46,7 +45,6 @@ class ServeLine:
     :ivar metadata: the folder of --metadata, or "".
     :ivar disk_key_file: "" if the disks are not encrypted.
     :ivar platform: see :func:`dfs.runtime.container.platform`.
-    :ivar spare_port: where a second gateway can listen.
     """
 
     machine: _Text
@@ -54,7 +52,6 @@ class ServeLine:
     metadata: _Text = ""
     disk_key_file: _Text = ""
     platform: _Text = ""
-    spare_port: U16 = SPARE_PORT
 
 
 @record

@@ -30,7 +30,9 @@ class OwnerTests(SynchronousTestCase):
         if os.getuid() == 0:
             check_owner(self.folder, "identity")
             os.chown(self.file, SOMEBODY, SOMEBODY)
-        self.assertIn("chown -R root", str(self.assertRaises(SettingError, check_owner, self.folder, "identity")))
+        message = str(self.assertRaises(SettingError, check_owner, self.folder, "identity"))
+        self.assertIn(f"`sudo -u {owners.name_of(os.stat(self.file).st_uid)}`", message)
+        self.assertNotIn("chown", message)  # a service that runs as that user would not start again
         check_owner(self.folder, "none")
         self.patch(os, "fstat", lambda descriptor: os.stat(self.file))
         check_owner(self.folder, "identity")

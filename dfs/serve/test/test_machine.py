@@ -20,6 +20,7 @@ from dfs.cli.connect import no_cluster
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install
+from dfs.cli.serve.command import doors_of
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.file_systems import risk_of
@@ -65,7 +66,7 @@ class Lanes:
         return Deferred() if hangs else maybeDeferred(function, *arguments)
 
 
-class MachineTests(SynchronousTestCase):
+class MachineCase(SynchronousTestCase):
     def setUp(self):
         self.folder = os.path.realpath(self.mktemp())
         self.a, self.b, self.c = (os.path.join(self.folder, name) for name in "abc")
@@ -108,6 +109,8 @@ class MachineTests(SynchronousTestCase):
     def names(self):
         return {disk.path: disk.saved.name for disk in self.machine.disks if disk.is_present}
 
+
+class MachineTests(MachineCase):
     def test_poll_for_changes(self):
         """An idle disk is not read, yet each change that a look would find is found at the next check."""
         (disk,) = self.start(self.a).disks
@@ -133,11 +136,14 @@ class MachineTests(SynchronousTestCase):
             self.assertEqual(check(), (1, 1))
 
     def test_login_on_an_encrypted_disk(self):
-        """With a disk key the start warns if admin's login is saved on the same file system as a disk."""
+        """With a disk key the start warns if admin's login is saved on the same file system as a disk.  Its advice
+        needs no variable, which a service would not have."""
         options = ServeOptions((self.a,), "127.0.0.1", "nas", disk_keys=DiskKeys("disk.key", (bytes(32),)))
         machine = Machine(options, self.runtime, self.told.append)
         self.assertIn(f"gets admin's login in {self.folder}/dfs/logins", machine.encryption_notes()[-1])
-        os.environ["XDG_CONFIG_HOME"] = "/proc/elsewhere"
+        self.assertIn("symbolic link", machine.encryption_notes()[-1])
+        os.makedirs(f"{self.folder}/dfs")
+        os.symlink("/proc", f"{self.folder}/dfs/logins")
         self.assertNotIn("admin's login", machine.encryption_notes()[-1])
 
     def test_roles_stay(self):
@@ -345,6 +351,24 @@ class MachineTests(SynchronousTestCase):
         (kept,) = set_aside.kept_folders(machine, SERVED)
         self.assertEqual((kept.path, kept.standing), (f"{self.a}/{SET_ASIDE}", set_aside.Standing.DOUBTFUL))
 
+    def test_archive_of_the_owner(self):
+        """Only its name is like that of metadata that is set aside, so it is not taken for an empty member."""
+        machine = self.start(self.a)
+        tar = Path(self.a, f"{SET_ASIDE}.tar")
+        moved = Path(self.a, f"{SET_ASIDE}.kept", SET_ASIDE)
+        tar.touch()
+        moved.mkdir(parents=True)
+        self.run_for(2)
+        set_aside.discard_removed_members(machine, SERVED)
+        self.run_for(2)
+        self.assertRaises(CommandFailed, self.wait, set_aside.discard(machine, str(moved.parent), SERVED, self.runtime))
+        self.assertEqual((tar.exists(), moved.exists(), set_aside.kept_folders(machine, SERVED)), (True, True, []))
+
+        Path(moved.parent, "tables").mkdir()  # a member's folder counts also after it was renamed
+        Path(moved.parent, "tables/STORE").touch()
+        self.run_for(2)
+        self.assertEqual([each.path for each in set_aside.kept_folders(machine, SERVED)], [str(moved.parent)])
+
     def test_memory(self):
         """A start finds what was served from these disks, and nothing of a copy at another path."""
         machine, served = self.start(self.a), Lineage((Run(1, 2, 3),), 0, 4)
@@ -478,6 +502,13 @@ class MachineTests(SynchronousTestCase):
 
 
 class CommandTests(SynchronousTestCase):
+    def test_any_port(self):
+        """The advice for a look beside a running `dfs serve` needs no port that may be taken.  Only it has port 0."""
+        words = ["serve", "--gateway", "127.0.0.1:0", "--https", "off", "/disk"]
+        door = doors_of(parse([*words, "--read-only"]), "0.0.0.0", self.fail).http
+        self.assertEqual((door.host, door.port > 0), ("127.0.0.1", True))
+        self.assertRaises(UsageError, parse, words)
+
     def test_mistakes(self):
         """What cannot be meant is refused before anything happens."""
         for words in (

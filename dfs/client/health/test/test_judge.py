@@ -433,13 +433,25 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(identities(facts(alarms=alarms(differ))), [(ProblemKind.METADATA_DIFFERS.value, "")])
         self.assertEqual(identities(facts(alarms=alarms(differ, fork))), [("forked", "")])
 
+    def test_fork_explains_a_silent_member(self):
+        """The member of the other state's disk was stopped on purpose.  Any other one is a problem of its own."""
+        fork = alarms((ProblemKind.FORKED, "a:/mnt/1/metadata.before-recovery"))
+        self.assertEqual(identities(served(silent=(0,), alarms=fork)), [("forked", "")])
+        self.assertEqual(identities(served(silent=(1,), alarms=fork)), [("disk", "nasa-2"), ("forked", "")])
+
+    def test_folder_of_a_fork(self):
+        """It is named like a disk.  The address stays for a machine that the cluster does not know."""
+        for host, expected in ("a", "/mnt/1/aside on nasa holds"), ("z", "z:/mnt/1/aside holds"):
+            fork = Alarm(ProblemKind.FORKED, f"{host}:/mnt/1/aside", f"it has forked: {host}:/mnt/1/aside holds more")
+            self.assertIn(expected, judge(served(alarms=(fork,))).problems[0].effect)
+
     def test_commands_of_a_fork(self):
         """The served state is the leader's, since another voter may be the other side.  The look has its own port."""
         given = served(hosts="abc", leader="nasb-2.m1", alarms=alarms((ProblemKind.FORKED, "a:/mnt/1/aside")))
         self.assertEqual(commands(given)[:3], [
             "dfs serve --recover --from /mnt/2/metadata /mnt/2",
             "dfs serve --recover --from /mnt/1/aside /mnt/1",
-            "dfs serve --read-only --from /mnt/1/aside --gateway 127.0.0.1:9100 --https off /mnt/1",
+            "dfs serve --read-only --from /mnt/1/aside --gateway 127.0.0.1:0 --https off /mnt/1",
         ])  # fmt: skip
 
     def test_hardware(self):

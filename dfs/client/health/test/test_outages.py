@@ -11,7 +11,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
 
-LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key", spare_port=9101)
+LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key")
 WITHOUT_RECOVERY = PASSING | {"full-disks", "too-old", "no-disk", "no-election"}
 
 
@@ -40,7 +40,7 @@ class OutageTests(SynchronousTestCase):
         """They have all folders and the disk key of the machine, and a look has a port that is free."""
         folders = "/mnt/1 '/mnt/my disk' --metadata /ssd --disk-key-file /etc/dfs.key"
         _, look, recover = problem_of(outage("missing-members")).advice
-        self.assertEqual(look.lines(), [f"dfs serve --read-only --gateway 127.0.0.1:9101 --https off {folders}"])
+        self.assertEqual(look.lines(), [f"dfs serve --read-only --gateway 127.0.0.1:0 --https off {folders}"])
         self.assertEqual(recover.lines(["--dir", "/mnt/1"]), [f"dfs serve --recover {folders}"])
 
     def test_several_machines(self):
