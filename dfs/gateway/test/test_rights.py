@@ -259,6 +259,21 @@ class ConditionTests(RightsCase):
         change(4, 6)
         self.assertEqual(outcome(self.s3.get_bucket_policy), "NoSuchBucketPolicy")
 
+    def test_nothing_to_delete(self):
+        """A Deny of deleting tags or a policy refuses no request that finds none, such as a new time by `dfs sync`."""
+        denials = [statement(action, "*", effect="Deny") for action in ("DeleteObjectTagging", "DeleteBucketPolicy")]
+        self.do(self.users.set_policy("keeps", policy(statement("*", "*"), *denials).encode()))
+        own = self.fs.acting_as(self.do(self.users.add("ann", policies=["keeps"])).access_key_id)
+        self.s3.put_object(**BOX, Key="plain")
+        self.s3.put_object(**BOX, Key="tagged", Tagging="a=b")
+        self.do(own.set_properties("box/plain", Properties(modified_ns=1)))
+        self.denied(own.set_properties("box/tagged", Properties(modified_ns=1)))
+
+        self.s3.put_bucket_acl(**BOX, ACL="public-read")
+        self.do(own.users.set_public("box/", 0))
+        self.do(self.users.set_public("box/", m.Right.READ))
+        self.denied(own.users.set_public("box/", 0))
+
     def test_statements_stay_in_their_bucket(self):
         """A pattern in the policy of one bucket opens no other, whatever client has stored it."""
         self.s3.create_bucket(Bucket="other")

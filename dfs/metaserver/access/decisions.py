@@ -10,7 +10,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import folders, history, queries, schema
 from dfs.metaserver.tables.records import FileRecord, FileState, Holder
 from dfs.protocol.errors import FileNotFound, HistoryGone
-from dfs.protocol.messages import Action, Facts, GetFile
+from dfs.protocol.messages import Action, Facts, GetFile, PublicPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.mirrors import MAX_MIRRORS, mirrored_prefix
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
@@ -60,6 +60,9 @@ async def decide(
     :param is_direct: the client talks to the cluster itself, and so can name any file id.
     :param is_public: the statements of buckets count.
     """
+    if is_direct:  # a gateway lets a listener hear only new changes, but the feed has the names of a week
+        asked = asked + [(LIST, subject) for actions, subject in asked if actions == FEED]
+
     read, unknown = services.database.read, set[int]()
     if _must_look(principal, asked):
         needs, unknown = await read(resolve, principal, asked, is_direct)
@@ -92,6 +95,7 @@ async def denied_side_effect(services: Services, principal: Principal, request: 
 def _first_denied(
     store: IKeyValueStore, principal: Principal, effects: list[Need], source: str | Former | int | None
 ) -> NamedNeed | None:
+    effects = [effect for effect in effects if not _deletes_nothing(store, effect)]
     needs, _ = resolve(store, principal, effects, is_direct=False)
     for actions, subject in needs:
         assert isinstance(subject, str | Tagged)
@@ -100,6 +104,16 @@ def _first_denied(
         if principal.forbids(actions, subject):
             return actions, subject
     return None
+
+
+def _deletes_nothing(store: IKeyValueStore, effect: Need) -> bool:
+    """Whether it deletes the tags of a file that has none, or the policy of a bucket that has none."""
+    actions, subject = effect
+    if actions == Action.DELETE_TAGS and isinstance(subject, str | Former):
+        return not _tagged("", _properties(store, subject)).tags
+    if actions == Action.DELETE_PUBLIC and isinstance(subject, str):
+        return folders.get_folder(store, subject).settings.public.policy == PublicPolicy()
+    return False
 
 
 def _is_cut(principal: Principal, need: NamedNeed) -> bool:
