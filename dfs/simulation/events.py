@@ -105,7 +105,7 @@ class Hunt:
         for step in range(STEPS):
             if self._keep is None or step in self._keep:
                 await self._step(step, Dice(self._world.random(f"step {step}")))
-        for name in [name for name in self._sizes if name.startswith(BUCKETS[1])]:
+        for name in list(self._sizes):  # a refused event waits for a later one
             await self._delete(name)
         await files.folders.remove(BUCKETS[1])  # its last events are still owed
         self.faults.heal()

@@ -6,8 +6,9 @@ and then stores how far it came.  So a sender may end at any moment, and the nex
 Each target has a loop and a thread of its own, so a dead one holds up no other.  Its buckets take turns, and one whose
 event it refuses waits alone.
 
-An event whose refusal blames the event itself is passed over after MAX_REFUSALS tries.  A target that refuses every
-event so is misconfigured, and would lose them all.  So after MAX_SKIPS_IN_A_ROW the events wait, as for a dead target.
+An event is passed over only if the receiver blames it and has taken a later one.  A misconfigured proxy blames every
+event, and must lose none.  So after MAX_REFUSALS tries the sender looks ahead: it posts the next events until one is
+taken.  Those before that one get a last try.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from dfs.runtime.interfaces import Runtime
 FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds between two attempts
 TURN = 1.0  # seconds after which a turn posts nothing more
 MAX_REFUSALS = 5  # of one event
-MAX_SKIPS_IN_A_ROW = 10  # of one target, without an event that it took
+MAX_SKIPS_IN_A_ROW = 20  # so far the sender looks ahead
 
 _log = Logger()
 
@@ -80,12 +81,14 @@ class _Bucket:
         names.
     :ivar stuck: the event whose last attempt ended with ``failure``.
     :ivar refusals: how many answers have blamed that event.
+    :ivar taken_ahead: the order of an event that was taken while earlier ones were refused.
     """
 
     last: tuple[int, int] = (0, 0)
     failure: str = ""
     stuck: m.EventId | None = None
     refusals: int = 0
+    taken_ahead: tuple[int, int] = (0, 0)
     delay: float = 0.0
     not_before: float = 0.0
 
@@ -171,7 +174,6 @@ class _Loop:
         self._receiver = receiver
         self._lane = runtime.threads.lane(f"events-{target.name}")
         self._buckets: dict[str, _Bucket] = {}
-        self._skips_in_a_row = 0
         self.attempts = 0
         self.is_closed = False
 
@@ -205,32 +207,48 @@ class _Loop:
             return True
 
         done = max(bucket.last, stored.skipped.last.order) if stored.skipped else bucket.last
-        due = [each for each in _due_in(page, rules) if each.order > done]
-        posted = Posted(0)
-        if due:
-            documents = (for_webhook(each.event, each.rule.name) for each in due)
-            posted = await self._lane.run(self._receiver.post, documents, TURN)
-            self.attempts += 1
+        due = [each for each in _due_in(page, rules) if each.order > done and each.order != bucket.taken_ahead]
+        posted = await self._post(due) if due else Posted(0)
         bucket.note(due, posted, self._reactor.seconds())
-        if posted.taken:
-            self._skips_in_a_row = 0
 
         has_rest = posted.taken < len(due)
         reached = due[posted.taken].event.stamp - page.offset - 1 if has_rest else page.position
         if reached > stored.stamp:
             await client.notify.keep_position(folder, self._name, reached, page.offset)
 
-        is_refused_for_good = posted.blames_event and bucket.refusals >= MAX_REFUSALS
-        if is_refused_for_good and self._skips_in_a_row < MAX_SKIPS_IN_A_ROW:
+        if posted.blames_event and due[posted.taken].order < bucket.taken_ahead:
             await self._skip(client, bucket)
             return True
+        if posted.blames_event and bucket.refusals >= MAX_REFUSALS:
+            later = due[posted.taken + 1 :]
+            while page.more and len(later) < MAX_SKIPS_IN_A_ROW:
+                page = await client.history.changes(folder, page.position, properties=True)
+                later += _due_in(page, rules)
+            return await self._look_ahead(bucket, later[:MAX_SKIPS_IN_A_ROW])
         return not posted.failure and (page.more or has_rest)
+
+    async def _post(self, due: Sequence[_Due]) -> Posted:
+        documents = (for_webhook(each.event, each.rule.name) for each in due)
+        posted: Posted = await self._lane.run(self._receiver.post, documents, TURN)
+        self.attempts += 1
+        return posted
+
+    async def _look_ahead(self, bucket: _Bucket, later: Sequence[_Due]) -> bool:
+        """Post the events behind the stuck one while the receiver blames them too.  Returns whether it took one."""
+        for each in later:
+            posted = await self._post([each])
+            if posted.taken:
+                bucket.taken_ahead = each.order
+                bucket.not_before = 0.0
+                return True
+            if not posted.blames_event:
+                break
+        return False
 
     async def _skip(self, client: BaseClient, bucket: _Bucket) -> None:
         """Pass over the stuck event.  It is tried again if the cluster cannot record that, so no loss goes untold."""
         assert bucket.stuck is not None
         await client.notify.skip(self._name, bucket.stuck)
-        self._skips_in_a_row += 1
         bucket.not_before = 0.0
         _log.warn(
             "passed over the event of {name!r} for the target {target}: {failure}",

@@ -4,6 +4,7 @@ import json
 from types import SimpleNamespace
 
 from dfs.client import EventRule, Properties, Provenance
+from dfs.client.api import connect
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.events import sender
 from dfs.client.events.sender import Posted
@@ -13,8 +14,10 @@ from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.s3 import events
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
+from dfs.metaserver.access.test.test_guard import collect
 from dfs.metaserver.apply.files import feed, subscriptions
 from dfs.metaserver.background import feed_readers
+from dfs.metaserver.tables import history
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import EventId, PollNotifications, SkipEvent
 from dfs.protocol.messages import events as event_messages
@@ -274,7 +277,10 @@ class SendingTests(EventCase):
         self.do(self.fs.rename("box/c", "box/a"))
         self.put("later")
         self.assertEqual(self.told(after=12.0), ["Delete box/c", "Put box/later"])
-        self.assertEqual(self.app.refusals, sender.MAX_REFUSALS)
+        self.assertEqual(self.app.refusals, sender.MAX_REFUSALS + 1)
+        line = self.do(collect(self.fs.users.audit(name="box/a")))[-1]
+        self.assertEqual((line["request"], line["arguments"]), ("SkipEvent", {"target": "app"}))
+        self.assertIn("position", line)
         self.assertEqual(self.problems(), [("events-lost", "box/")])
         self.assertEqual((self.delivery().failure, self.delivery().skipped.name), ("", "box/a"))
 
@@ -283,16 +289,43 @@ class SendingTests(EventCase):
         self.patch(event_messages, "LOSS_SHOWN_MS", 1000)
         self.assertEqual((self.problems(), self.delivery().skipped), ([], None))
 
-    def test_all_refused(self):
-        """A target that takes nothing loses only a few events.  The owner can pass over the next."""
-        self.patch(sender, "MAX_SKIPS_IN_A_ROW", 2)
+    def refuse_quickly(self, *keys):
         self.patch(sender, "MAX_REFUSALS", 2)
         self.patch(sender, "LONGEST_PAUSE", 1.0)
-        self.refuse_for_good("a", "b", "c", "e")
-        self.put(*"abcdef")
+        self.refuse_for_good(*keys)
+
+    def test_all_refused(self):
+        """A target that takes nothing, as behind a misconfigured proxy, loses nothing."""
+        self.refuse_quickly(*"abc")
+        self.put(*"abc")
         self.assertEqual(self.told(after=10.0), [])
+        self.assertEqual((self.delivery().skipped, self.delivery().stuck.name), (None, "box/a"))
+        self.app.refuses = lambda document: False
+        self.assertEqual(self.told(after=3.0), ["Put box/a", "Put box/b", "Put box/c"])
+
+    def test_mended_between_two_posts(self):
+        """The event comes late, but it comes."""
+        self.refuse_quickly()
+        self.app.refuses = lambda document: self.app.refusals < sender.MAX_REFUSALS
+        self.put(*"ab")
+        self.assertCountEqual(self.told(after=6.0), ["Put box/a", "Put box/b"])
+
+    def test_next_event_on_a_later_page(self):
+        """Changes that no rule asks for do not hide the event that shows that the receiver works."""
+        self.refuse_quickly("a.jpg")
+        self.set(queue(suffix=".jpg"))
+        self.patch(history, "MAX_PAGE", 4)
+        self.put("a.jpg", *"bcdef", "g.jpg")
+        self.assertEqual(self.told(after=8.0), ["Put box/g.jpg"])
+
+    def test_many_refused(self):
+        """Beyond a few in a row the events wait.  The owner can pass over the first."""
+        self.patch(sender, "MAX_SKIPS_IN_A_ROW", 2)
+        self.refuse_quickly("a", "b", "c", "e")
+        self.put(*"abcdef")
+        self.assertEqual(self.told(after=6.0), [])
         stuck = self.delivery().stuck
-        self.assertEqual((self.delivery().skipped.name, stuck.name), ("box/b", "box/c"))
+        self.assertEqual(stuck.name, "box/a")
 
         self.assertRaises(BadRequest, self.do, self.fs.notify.skip("app", EventId(1 << 60, 0, "box/c")))
         owner_of_files = self.fs.acting_as(self.user("ann", "box/:all,manage")[0])
@@ -300,7 +333,7 @@ class SendingTests(EventCase):
         for _ in range(2):
             self.do(self.fs.notify.skip("app", stuck))
         self.assertIsNone(self.delivery().stuck)
-        self.assertEqual(self.told(after=5.0), ["Put box/d", "Put box/f"])
+        self.assertEqual(self.told(after=8.0), ["Put box/d", "Put box/f"])
         self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions[0].skipped.count, 4)
 
     def test_refused_during_an_upgrade(self):
@@ -315,7 +348,7 @@ class SendingTests(EventCase):
         self.patch(sender, "MAX_REFUSALS", 1)
         self.refuse_for_good("a")
         self.put("a", "b")
-        self.assertEqual((self.told(after=5.0), self.delivery().stuck.name), ([], "box/a"))
+        self.assertEqual((self.told(after=5.0), self.delivery().stuck.name), (["Put box/b"], "box/a"))
 
     def test_lost_position(self):
         """If the feed has dropped what waited, status says so, and the rest is sent."""
@@ -417,8 +450,16 @@ class ListenerTests(EventCase):
         login = self.do(self.fs.users.add(name, policies=[name]))
         return login.access_key_id, login.secret_access_key
 
+    def direct(self, user):
+        """A client of this user that talks to the cluster itself."""
+        host = self.cluster.world.host(f"laptop-{user}")
+        login = self.do(self.fs.users.new_key(user))
+        client = connect(self.cluster.meta_addresses, runtime=host.runtime, disk=host.disk, login=login)
+        return self.do(client.__aenter__())
+
     def test_without_listing(self):
-        """As at MinIO, the action of listening is enough.  A Deny of listing leaves the prefixes that it spares."""
+        """As at MinIO, the action of listening is enough, but not for the names of the past.  A Deny of listing leaves
+        the prefixes that it spares."""
         worker = self.user_with("worker", statement("ListenBucketNotification", "box"))
         elsewhere = {"StringNotLike": {"s3:prefix": "in/*"}}
         denial = statement("ListBucket", "box", effect="Deny", Condition=elsewhere)
@@ -427,6 +468,7 @@ class ListenerTests(EventCase):
         self.put("in/a", "secret")
         self.assertEqual([self.heard(each) for each in sockets], [["in/a", "secret"], ["in/a"]])
         self.assertEqual(outcome(self.boto(worker).list_objects_v2), "AccessDenied")
+        self.assertRaises(PermissionDenied, self.do, self.direct("worker").history.changes("box/", 0))
         for user in "worker", "tenant":
             self.assertTrue(self.do(self.fs.users.why("ListenBucketNotification", "box", user=user)).is_allowed)
 

@@ -46,6 +46,8 @@ def describe(row: Rights, request: Any) -> Line:
         line |= {"person": request.person.name, "subject": request.person.subject}
     if isinstance(request, m.GetSealedUsers):
         line |= {"action": "", "names": [], "arguments": {"name": request.name}}
+    if isinstance(request, m.SkipEvent):
+        line |= {"names": [request.event.name], "arguments": {"target": request.target}}
     if row.rank is Rank.ADMIN:
         line["arguments"] = asdict(request, filter=_is_shown, value_serializer=_shown)
     return line

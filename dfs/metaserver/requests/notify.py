@@ -95,9 +95,14 @@ class NotifyRequests:
         deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
         return evolve(found, deliveries=deliveries)
 
-    async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.SkipEvent | m.KeepFeed) -> m.Done:
+    async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.KeepFeed) -> m.Done:
         self._leading()
         return await self._services.database.propose(request, m.Done)
+
+    async def skip_event(self, request: m.SkipEvent) -> m.Done:
+        """Status names only the last such event, and the audit log keeps them all."""
+        self._leading()
+        return await self._services.database.propose(request, m.Done, request)
 
     async def subscriptions(self, request: m.GetSubscriptions) -> m.Subscriptions:
         self._leading()
