@@ -289,6 +289,8 @@ class MetaServer(Service):
         self._transport.stop()
         await _when(self._last_words)
         await _when(self._peers.stop())
+        if self._service is not None:
+            self._service.guard.auditor.stop()
         await self._audit.stop()
         if self._lane is not None:
             try:

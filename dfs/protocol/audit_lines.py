@@ -14,7 +14,12 @@ from dfs.protocol.rights.actions import action_name
 Line = dict[str, Any]
 """A field that would be empty is left out."""
 
-_ACTIONS = {Effect.STORED: PUT, Effect.DELETED: DELETE, Effect.ERASED: Action.ERASE.value}
+_ACTIONS = {
+    Effect.STORED: PUT,
+    Effect.DELETED: DELETE,
+    Effect.ERASED: Action.ERASE.value,
+    Effect.ABORTED: Action.ABORT_UPLOAD.value,
+}
 
 
 def time_text(seconds: float) -> str:

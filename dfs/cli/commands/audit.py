@@ -9,7 +9,7 @@ from typing import Any
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.output import print_json, printable
-from dfs.client.admin.audit import Gap, GapKind
+from dfs.client.admin.audit import Gap, GapKind, names_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.client.times import parse_time
@@ -21,6 +21,7 @@ _GAPS = {
     GapKind.RECOVERY: "changes{span} may be missing: the metadata was recovered from a disk or a backup",
     GapKind.DROPPED: "changes{span} may be missing: the log has reached its size, which DFS_AUDIT_SIZE sets",
     GapKind.MEMBER_GONE: "the logins and refusals that {member} answered are missing: it has left the cluster",
+    GapKind.ROTATED: "logins and refusals of {member}{span} may be missing: its file has reached its size",
     GapKind.LEFT_OUT: "{member} left out {count} lines{span}: its disk did not take them, or too many came at once",
 }
 
@@ -58,7 +59,7 @@ def _shown(line: dict[str, Any]) -> str:
     if "left_out" in line:
         return f"{time}  {line['left_out']} lines were left out"
     key = line.get("access_key") or line.get("temporary_key") or line.get("key")
-    names = line.get("names") or _changed(line.get("arguments", {}))
+    names = names_of(line) or _changed(line.get("arguments", {}))
     what = " ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
     outcome = line.get("outcome", "") + f" ({line.get('count')} more times)" * ("count" in line)
     action = line.get("request") if "," in line.get("action", ",") else line["action"]

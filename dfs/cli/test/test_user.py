@@ -59,9 +59,11 @@ class PolicyTests(test_history.HistoryCase):
         self.dfs("user why '' GetObject p/a", 2)
 
     def test_audit(self):
-        """A line says which user, group or policy was changed."""
+        """A line says which user, group, policy or bucket was changed."""
         self.dfs("user policy team --allow p/:read")
         self.dfs("user add ann --policy team")
         self.dfs("user group staff --add ann")
         lines = [line.split()[-3:-1] for line in self.dfs("audit").splitlines()[-3:]]
         self.assertEqual(lines, [["SetNamedPolicy", "team"], ["AddKey", "ann"], ["ChangeGroup", "staff"]])
+        self.dfs("history set p --keep 1d")
+        self.assertEqual(self.dfs("audit --name p/").split()[-3:-1], ["SetHistory", "p/"])

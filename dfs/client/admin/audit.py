@@ -32,6 +32,7 @@ class GapKind(enum.Enum):
     RECOVERY = "recovery"
     DROPPED = "dropped"  # the oldest changes have made room for newer ones
     MEMBER_GONE = "member gone"  # with its files
+    ROTATED = "rotated"  # the oldest lines of a file have made room for newer ones
     LEFT_OUT = "left out"  # of a file, because the disk refused them or too many came at once
 
 
@@ -70,6 +71,7 @@ class AuditReader:
         self._missed = missed
         self._gap = gap
         self._failed: set[str] = set()
+        self._seen: set[str] = set()  # members that wrote a line of this reading, or were removed in one
 
     async def lines(self, user: str, name: str) -> AsyncIterator[Line]:
         members = (await self._context.ask(m.GetStatus(), m.Status)).members
@@ -79,7 +81,7 @@ class AuditReader:
 
         furthest, span = max(spans, key=lambda each: (each[1].end, each[1].gap))
         in_tables = range(span.start, span.end)
-        sources = [self._changes(furthest, span, {member.name for member in members})]
+        sources = [self._changes(furthest, span)]
         for member in members:
             if member.name not in self._failed:
                 sources += [self._file(member, of_refusals, in_tables) for of_refusals in (False, True)]
@@ -88,6 +90,10 @@ class AuditReader:
         while heads:
             source = min(heads, key=lambda each: heads[each]["time"])
             line = heads[source]
+            self._seen.add(line["member"])
+            if line.get("request") == "ChangeMember":
+                self._seen.add(line.get("arguments", {}).get("name", ""))
+
             if _fits(line, user, name):
                 yield line
             elif "left_out" in line:  # they might have fitted
@@ -98,6 +104,10 @@ class AuditReader:
                 heads[source] = following
             else:
                 del heads[source]
+
+        former = set(span.members) - {member.name for member in members}
+        for member_name in sorted(former & self._seen if self._since else former):
+            self._report(Gap(GapKind.MEMBER_GONE, member=member_name))
 
     # ---- the tables
 
@@ -118,11 +128,10 @@ class AuditReader:
         assert isinstance(page, m.AuditedChangePage)
         return page
 
-    async def _changes(self, member: m.MetaMember, span: m.AuditedChangePage, members: set[str]) -> AsyncIterator[Line]:
+    async def _changes(self, member: m.MetaMember, span: m.AuditedChangePage) -> AsyncIterator[Line]:
         """The lines of the changes that a member had when it told its span."""
         position = 0
         previous: datetime | None = None
-        gone: set[str] = set()
         while position < span.end:
             try:
                 page = await self._page(member, position)
@@ -144,15 +153,11 @@ class AuditReader:
 
                 if time_text(placed.change.wall_ms / 1000) >= self._first:
                     for line in lines_of(placed.change, placed.position):
-                        if line["member"] not in members:
-                            gone.add(line["member"])
                         yield line
             position = page.following
 
         if span.gap:
             self._report(Gap(_KINDS[span.gap], previous))
-        for name in sorted(gone):
-            self._report(Gap(GapKind.MEMBER_GONE, member=name))
 
     # ---- the files
 
@@ -176,6 +181,9 @@ class AuditReader:
                 self._report(Gap(GapKind.LEFT_OUT, member=member.name, count=answer.unwritten))
             if not answer.pieces:
                 return
+
+            if page.head and answer.head != page.head:
+                self._report(Gap(GapKind.ROTATED, end=_time_of(page.head), member=member.name))
 
             begun = rest[:MAX_LINE] if answer.head == page.head else b""
             *texts, rest = b"".join((begun, *answer.pieces)).split(b"\n")
@@ -207,6 +215,20 @@ def _parsed(text: bytes) -> Line | None:
     return line if isinstance(line, dict) and "time" in line else None
 
 
+def _time_of(head: bytes) -> datetime | None:
+    """The time of a file's first line, or None if that is damaged."""
+    try:
+        return datetime.fromisoformat(head[TIME].decode())
+    except ValueError:
+        return None
+
+
+def names_of(line: Line) -> list[str]:
+    """The names that a line is about.  An admin's change of a bucket has that among its arguments."""
+    folder = line.get("arguments", {}).get("folder")
+    return line.get("names") or ([folder] if folder else [])
+
+
 def _fits(line: Line, user: str, name: str) -> bool:
     is_user = not user or user in (line.get(field) for field in ("user", "access_key", "key", "temporary_key"))
-    return is_user and (not name or any(each.startswith(name) for each in line.get("names", ())))
+    return is_user and (not name or any(each.startswith(name) for each in names_of(line)))

@@ -13,6 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 
 from attrs import define
+from twisted.internet.interfaces import IDelayedCall
 
 from dfs.codec.compile import Malformed
 from dfs.metaserver.access.audit import AuditLog
@@ -32,6 +33,9 @@ from dfs.raft.codec import MAX_PAYLOAD
 
 TABLES_SHARE = 4  # the tables keep a quarter of DFS_AUDIT_SIZE
 MAX_IN_TABLES = 256 << 20  # bytes.  Each member, snapshot and backup of the metadata has them.
+LENGTH_WHEN_FULL = 2 << 20  # bytes.  On a full disk the lines in the tables grow only up to this.
+LATE_TIMEOUT = 10.0  # seconds in which an entry whose answer did not come may still be applied here
+MAX_LATE = 1024  # such entries
 MAX_GRANTED = 16_384  # uploads whose writers are remembered; beyond it the oldest is forgotten
 
 BY_NAME = frozenset((
@@ -71,6 +75,14 @@ class ChangeAuditor:
         self._serving: dict[int, ClientRequest] = {}
         self._granted: OrderedDict[int, bytes] = OrderedDict()
         self._has_level = False
+        self._length_when_full: int | None = None
+        self._late: dict[Proposal, IDelayedCall] = {}
+
+    def stop(self) -> None:
+        """Copy the lines of the entries that were applied late."""
+        for proposal, timer in list(self._late.items()):
+            timer.cancel()
+            self.end(proposal)
 
     # ---- for the guard
 
@@ -117,12 +129,32 @@ class ChangeAuditor:
 
     def end(self, proposal: Proposal) -> None:
         """The command was applied, or this member will not hear of it."""
+        self._late.pop(proposal, None)
         self._services.machine.proposals.pop(proposal.payload, None)
+        is_full = self._services.disk_space.is_short
         for position, change in proposal.changes:
-            for line in lines_of(change, position):
-                self._log.note(line)
+            if position is None or not is_full:  # copies must not use up the reserve that deletes need
+                for line in lines_of(change, position):
+                    self._log.note(line)
             for name in change.names if self._granted else ():
                 self._granted.pop(name.file_id, None)
+
+    def end_later(self, proposal: Proposal) -> None:
+        """The command may still be applied, though its client has gone or the leader has changed."""
+        if len(self._late) < MAX_LATE:
+            self._late[proposal] = self._services.runtime.reactor.callLater(LATE_TIMEOUT, self.end, proposal)
+        else:
+            self.end(proposal)
+
+    def _length_limit(self) -> int:
+        """How many bytes of lines the tables may keep.  On a full disk new lines take the space of old ones."""
+        if not self._services.disk_space.is_short:
+            self._length_when_full = None
+            return self._max_length
+        if self._length_when_full is None:
+            head = self._services.machine.head
+            self._length_when_full = max(head.audit_end - head.audit_start, LENGTH_WHEN_FULL)
+        return min(self._length_when_full, self._max_length)
 
     def _of_request(self, command: Command, asked: ClientRequest) -> Attribution:
         line = asked.sender()
@@ -131,7 +163,7 @@ class ChangeAuditor:
             line |= describe(asked.row, asked.request)
         if isinstance(command, commands.AddKey):
             line["new_key"] = access_key_id(command.key.info.number)
-        return Attribution(self._services.wall_ms(), self._max_length, is_by_name, self._encode(line))
+        return Attribution(self._services.wall_ms(), self._length_limit(), is_by_name, self._encode(line))
 
     def _of_cluster(self, command: Command) -> Attribution:
         """For a command of the leader or of another server.  Its lines have no user, but for those of the writers."""
@@ -143,7 +175,7 @@ class ChangeAuditor:
 
         fields = self._encode({"request": type(command).__name__})
         is_by_name = type(command) in _OF_THE_CLUSTER
-        return Attribution(self._services.wall_ms(), self._max_length, is_by_name, fields, writers)
+        return Attribution(self._services.wall_ms(), self._length_limit(), is_by_name, fields, writers)
 
     def _encode(self, line: Line) -> bytes:
         """Fields that are empty are left out.  A line that is too long keeps its last two names, and no arguments."""

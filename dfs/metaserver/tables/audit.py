@@ -6,7 +6,14 @@ from dfs.codec.compile import Codec
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.messages.audit import MAX_AUDITED_CHANGES, AuditedChange, AuditedChangePage, GapCause, PlacedChange
+from dfs.protocol.messages.audit import (
+    MAX_AUDITED_CHANGES,
+    MAX_AUDITED_MEMBERS,
+    AuditedChange,
+    AuditedChangePage,
+    GapCause,
+    PlacedChange,
+)
 
 CODEC = Codec(AuditedChange, version=1)
 
@@ -38,7 +45,13 @@ def list_changes(store: IKeyValueStore, position: int) -> AuditedChangePage:
     changes = tuple(PlacedChange(schema.AUDIT.parse(key)[0], CODEC.decode(value)) for key, value in rows)
     following = changes[-1].position + len(rows[-1][1]) if rows else first
     gap = open_gap(Transaction.for_reading(store))
-    return AuditedChangePage(changes, following, head.audit_start, head.audit_end, gap)
+    members = () if changes else _all_members(store)
+    return AuditedChangePage(changes, following, head.audit_start, head.audit_end, gap, members)
+
+
+def _all_members(store: IKeyValueStore) -> tuple[str, ...]:
+    """The present and the former members.  The other pins begin with a slash."""
+    return tuple(name for name, _ in schema.MEMBERS.page(store, MAX_AUDITED_MEMBERS) if not name.startswith("/"))
 
 
 def name_of_id(store: IKeyValueStore, file_id: int) -> str:

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.users import AccessKey, Facts, UserName, Word
-from dfs.protocol.values import Name
+from dfs.protocol.values import Name, NodeName
 
 MAX_REASON_TEXT = 1024
 MAX_REPORTED = 64  # kinds of refusals in one report
@@ -19,6 +19,7 @@ AUDIT_LEVEL = 8  # from which the tables hold the changes
 MAX_AUDIT_FIELDS = 0xFFFF  # bytes of JSON that describe one request
 MAX_AUDITED_NAMES = 32  # in one AuditedChange
 MAX_AUDITED_CHANGES = 512  # in one page
+MAX_AUDITED_MEMBERS = 1024
 
 Reason = Annotated[str, Text(MAX_REASON_TEXT)]
 
@@ -102,6 +103,7 @@ class Effect(enum.IntEnum):
     DELETED = 2
     ERASED = 3
     RENAMED = 4
+    ABORTED = 5  # an upload, which never had the name
 
 
 class GapCause(enum.IntEnum):
@@ -157,6 +159,7 @@ class AuditedChangePage:
 
     :ivar following: the position of the next page.
     :ivar gap: lines may be missing after the last of them.
+    :ivar members: in a page without changes, all members that the cluster has ever had.
     """
 
     changes: Annotated[tuple[PlacedChange, ...], AtMost(MAX_AUDITED_CHANGES)]
@@ -164,3 +167,4 @@ class AuditedChangePage:
     start: U64
     end: U64
     gap: GapCause
+    members: Annotated[tuple[NodeName, ...], AtMost(MAX_AUDITED_MEMBERS)] = ()

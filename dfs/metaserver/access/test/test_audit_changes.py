@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime, timedelta
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.admin.audit import GapKind
@@ -47,11 +48,11 @@ class ChangeCase(SynchronousTestCase):
     def services(self):
         return dict(self.cluster.meta_servers())[self.leader()]._service.services
 
-    def lines(self):
+    def lines(self, since=None):
         """Those about box/.  The gaps are in ``gaps`` afterwards."""
 
         async def read():
-            lines = self.admin.users.audit(name="box/", missed=lambda *_: None, gap=self.gaps.append)
+            lines = self.admin.users.audit(name="box/", since=since, missed=lambda *_: None, gap=self.gaps.append)
             return [line async for line in lines]
 
         self.gaps = []
@@ -74,7 +75,7 @@ class OutcomeTests(ChangeCase):
 
         stored = [("ann", PUT, name, "ok") for name in (*sizes, "box/stream")]
         refused = [("ann", PUT, name, "QuotaExceeded") for name in ("box/long", "box/late")]
-        self.assertEqual(self.told(), stored + refused)
+        self.assertEqual(self.told(), [("admin", "SetQuota", "", "ok"), *stored, *refused])
         self.assertEqual(self.gaps, [])
 
     def test_batch(self):
@@ -132,8 +133,56 @@ class OutcomeTests(ChangeCase):
         """Programs that follow audit.log, and older clients, get the same line."""
         self.do(self.ann.upload(b"x", "box/a"))
         (line,) = self.lines()
-        written = self.cluster.meta[self.leader()].host.disk.open("/data/audit.log").pread(1 << 20, 0)
-        self.assertIn(line, map(json.loads, written.splitlines()))
+        self.assertIn(line, self.copies(self.leader()))
+
+    def copies(self, member):
+        written = self.cluster.meta[member].host.disk.open("/data/audit.log").pread(1 << 20, 0)
+        return [line for line in map(json.loads, written.splitlines()) if "position" in line]
+
+    def test_copy_without_an_answer(self):
+        """A change has its copy also if nobody waits for its answer."""
+        self.do(self.ann.upload(b"x", "box/a"))
+        database = self.services().database
+
+        async def give_up():
+            delete = m.DeleteFile(m.Operation(session, 1, 0), "box/a", None)
+            waiting = Deferred.fromCoroutine(database.propose(delete, m.FileInfo))
+            waiting.cancel()
+            await waiting
+
+        session = self.do(self.admin.cluster_time_ms()).to_bytes(8) + bytes(8)
+        self.assertRaises(CancelledError, self.do, give_up())
+        self.world.run(15.0)
+        self.assertEqual(deed_of(self.copies(self.leader())[-1]), (DELETE, "box/a"))
+        self.assertEqual(self.services().machine.proposals, {})
+
+    def test_full_disk(self):
+        """Deletes have their lines, which take the space of older ones and leave the reserve alone."""
+        self.patch(audit_changes, "LENGTH_WHEN_FULL", 0)
+        names = [f"box/{number}" for number in range(10)]
+        for name in names:
+            self.do(self.ann.upload(b"", name))
+        leader = self.leader()
+        services = self.services()
+        before = services.machine.head
+        self.lines()
+        copies = self.copies(leader)
+
+        services.disk_space.stop()
+        services.disk_space.is_short = True
+        for name in names[:5]:
+            self.do(self.ann.delete(name))
+        self.assertEqual(self.told()[-5:], [("ann", DELETE, name, "ok") for name in names[:5]])
+        after = services.machine.head
+        self.assertLessEqual(after.audit_end - after.audit_start, before.audit_end - before.audit_start)
+        self.assertEqual(self.copies(leader), copies)
+
+    def test_upload_deleted_by_id(self):
+        """To end somebody's upload is a change, though no name goes."""
+        ask = self.ann._context.mutate
+        upload = self.do(ask(lambda each: m.CreateUpload(each, "box/a", None, 1 << 20, 1, 0), m.UploadGranted))
+        self.do(self.admin._context.mutate(lambda each: m.DeleteFile(each, None, upload.file_id), m.FileInfo))
+        self.assertEqual(self.told(), [("admin", "s3:AbortMultipartUpload", "box/a", "ok")])
 
     def test_long_request(self):
         """Fields that do not fit an entry are cut, and the change is made."""
@@ -212,6 +261,24 @@ class SurvivalTests(ChangeCase):
         self.do(self.services().database.propose(commands.SkipIds(), Changed))
         self.upload("b")
         self.assert_lines("ab", [GapKind.RECOVERY])
+
+    def test_former_member(self):
+        """Its logins and refusals are gone, also if it has never led.  A reader of later times is not told."""
+        self.upload("a")
+        follower = next(name for name in self.cluster.meta if name != self.leader())
+        self.do(self.admin.membership.remove(follower))
+        for ago, missed in (None, [follower]), (60, [follower]), (-60, []):
+            now = datetime.fromtimestamp(self.services().wall_ms() / 1000, UTC)
+            self.lines(since=ago and now - timedelta(seconds=ago))
+            self.assertEqual([gap.member for gap in self.gaps], missed)
+
+    def test_rotation(self):
+        """A file that has been rotated may have lost older lines."""
+        self.upload("a")
+        self.lines()
+        self.cluster.meta[self.leader()].program._audit._sizes[False] = 0
+        self.upload("b")
+        self.assert_lines("ab", [GapKind.ROTATED])
 
     def test_size(self):
         """The tables keep the newest changes.  The file gives the older ones, each once."""

@@ -135,4 +135,5 @@ def _delete_upload(state: Transaction, file_id: int) -> FileInfo:
     if upload.epoch == RECOVERED:
         state.put(schema.DELETED, file_id, NumberRecord(state.index))
     end_upload(state, file_id)
+    state.audited.append(AuditedName(Effect.ABORTED, upload.name, file_id))
     return filled(FileInfo, upload, file_id=file_id, size=upload.bytes, digest=bytes(32), properties=None, spec=None)
