@@ -30,7 +30,7 @@ from dfs.serve.set_aside import KeptFolder, Standing
 from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds old metadata that dfs has set aside. It may have changes that the cluster lacks"
-KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files, which `dfs serve --read-only` shows"
+KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files"
 
 
 def report(
@@ -120,7 +120,9 @@ def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[
         trouble = machine.trouble(disk)
         if seen is None or trouble is None or (seen.record and seen.record.is_retired) or machine.is_unplugged(disk):
             continue
-        yield _folder(seen.path, _why_unused(seen.path, trouble, seen.path in kept_clones))
+        is_kept = seen.path in kept_clones
+        how_to_look = ", which `dfs serve --read-only` shows" if is_kept and seen.has_metadata else ""
+        yield _folder(seen.path, _why_unused(seen.path, trouble, is_kept) + how_to_look)
 
 
 def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:

@@ -27,7 +27,7 @@ from dfs.disk.file_systems import risk_of
 from dfs.disk.keys import DiskKeys
 from dfs.erasing.rule import Verdict
 from dfs.protocol.lineage import Lineage, Run
-from dfs.protocol.messages import LineageReport
+from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
 from dfs.serve import labels, mounts, record, set_aside
@@ -368,6 +368,18 @@ class MachineTests(MachineCase):
         Path(moved.parent, "tables/STORE").touch()
         self.run_for(2)
         self.assertEqual([each.path for each in set_aside.kept_folders(machine, SERVED)], [str(moved.parent)])
+
+    def test_clone_without_a_member(self):
+        """Nothing tells which branch it has served.  So after a fork the owner is told not to erase it."""
+        self.start(self.a, self.b)
+        self.stop()
+        shutil.copytree(self.b, self.c)
+        machine = self.start(self.a, self.b, self.c)
+        ended = Fork(Lineage((Run(7, 2, 3),), 5, 4), "", has_member=True, is_given_up=True)
+        for forks in (), (ended,):
+            kept = set_aside.kept_folders(machine, evolve(SERVED, forks=forks))
+            (unused,) = labels.report(machine, kept=kept).unused
+            self.assertEqual(unused.sentence.endswith("it may hold the only copy of some files"), bool(forks))
 
     def test_memory(self):
         """A start finds what was served from these disks, and nothing of a copy at another path."""
