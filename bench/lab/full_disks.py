@@ -132,7 +132,7 @@ class FullDisksCase(ServeCase):
             self.running.stop()
             self.boot(DFS_QUARANTINE="1")
             self.until(self.is_empty, "an empty quarantine", 120)
-        for fault in ("Traceback", "belong to no known file"):
+        for fault in ("Traceback", "to no known file"):
             self.assertNotIn(fault, "".join(served.errors for served in self.served))
 
     # ---- what a user does

@@ -120,7 +120,7 @@ class ImageTests(EngineCase):
         self.assertRaises(app.exceptions.ClientError, app.create_bucket, Bucket="other")
 
     def volume_is_passed_over(self) -> None:
-        self.assertIn("name the volume /srv instead", self.refusal(command=None, volumes=["data:/srv"]))
+        self.assertIn("use the volume /srv instead", self.refusal(command=None, volumes=["data:/srv"]))
         self.up(command=None, volumes=None)
         self.assertIn("/var/lib/dfs/data will be deleted with the container", self.compose("logs"))
         self.s3(URL, KEYS).put_object(Bucket="media", Key="a", Body=b"text")

@@ -157,7 +157,7 @@ class SnapshotSender:
             self._mute.pop(member, None)
             self._core.snapshot_sent(member, transfer.mark)
         elif reply.progress is SnapshotProgress.REFUSED:
-            self._rest(transfer, "it refused the snapshot: its disk is full, or the snapshot arrived damaged")
+            self._rest(transfer, "it refused the copy: its disk is full, or the copy arrived damaged")
         else:
             transfer.quiet_ticks = transfer.stuck_ticks = 0
             window = transfer.window

@@ -3,31 +3,42 @@
 from __future__ import annotations
 
 import enum
+import shlex
 
 from attrs import frozen
 
 ON_HOST = "is an empty folder of the host where a disk should be mounted: mount it, and restart the container"
 ANY_FOLDER = "(--any-folder uses the folder as it is)"
+ANY_EMPTY_FOLDER = "(--any-folder uses the folder as it is, which may fill the system's disk)"
 
 
 class Cause(enum.Enum):
-    """Each value is the end of a sentence that begins with the folder's path."""
+    """Each value is the end of a sentence that begins with the folder's path.  {path} is that path, for a shell."""
 
     MISSING = "is missing: mount its disk there, or a new one"
-    NO_FOLDER = "is missing, although a disk is mounted above it: if that is a new disk, create the folder with `mkdir`"
-    UNMOUNTED = f"is an empty folder where a disk should be mounted: mount it {ANY_FOLDER}"
-    UNMOUNTED_ON_HOST = f"{ON_HOST} {ANY_FOLDER}"
-    TRANSIENT = "would be deleted with the container: name the volume {} instead"
+    NO_FOLDER = (
+        "is missing on the disk that is mounted there: if that is a new disk, create the folder with `mkdir {path}`; "
+        "otherwise mount the right disk"
+    )
+    UNMOUNTED = f"is an empty folder where a disk should be mounted: mount it {ANY_EMPTY_FOLDER}"
+    UNMOUNTED_ON_HOST = f"{ON_HOST} {ANY_EMPTY_FOLDER}"
+    TRANSIENT = "would be deleted with the container, so nothing is stored there: use the volume {} instead"
     SAME_DEVICE = "is on the same disk as {}, so both count as one and it stays unused"
     UNSAFE = f"{{}} {ANY_FOLDER}"
-    IN_POOLED_DISK = "is a part of the disk {}, whose pool shows it there: name a folder with another name"
-    SILENT = "does not answer"
+    IN_POOLED_DISK = (
+        "is where the pool keeps the files of {}, which dfs already uses: leave this folder as it is, "
+        "and give dfs a new one beside it, such as {path}-direct"
+    )
+    SILENT = "does not answer: check its disk, its cable and its mount (see `dmesg`)"
     UNUSABLE = "{}"
     GONE = "is gone: mount its disk again, or a new one"
     RETIRED = "was removed from the cluster: unplug it, or erase it to use it as a new disk"
-    NO_KEY = "has no usable key: name another disk of its cluster as well, and the key is copied from there"
-    OTHER_CLUSTER = "belongs to another cluster and is not used"
-    CLONE = "holds the same disk as {} and is not used"
+    NO_KEY = (
+        "has no usable key in cluster.key: add another disk of its cluster to the command, and dfs takes the key "
+        "from there; or copy that file from another machine of the cluster, or from your backup"
+    )
+    OTHER_CLUSTER = "belongs to another cluster and is not used: if that is the wrong disk, mount the right one"
+    CLONE = "is a clone or a second mount of {} and is not used"
 
 
 EMPTY_MOUNT_POINT = frozenset((Cause.UNMOUNTED, Cause.UNMOUNTED_ON_HOST))
@@ -42,4 +53,4 @@ class Trouble:
     detail: str = ""
 
     def message(self, path: str) -> str:
-        return f"{path} {self.cause.value.format(self.detail)}"
+        return f"{path} {self.cause.value.format(self.detail, path=shlex.quote(path))}"

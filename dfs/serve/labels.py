@@ -163,7 +163,8 @@ def _passed_over(machine: Machine) -> Iterator[tuple[str, str]]:
 def _exposed(path: str, drive: str) -> str:
     hidden = os.path.join(drive, BESIDE_MINIO)
     command = shlex.join(["mv", "-T", path, hidden])
-    return f"MinIO can erase {path}, which it takes for a bucket: stop dfs, run `{command}`, and serve that folder"
+    steps = f"stop dfs, run `{command}`, and start dfs with {hidden} in its place"
+    return f"MinIO can erase {path}, which it takes for a bucket: {steps}"
 
 
 def _label(name: str, seen: FolderContents, drive: str, machine: str) -> DiskLabel:

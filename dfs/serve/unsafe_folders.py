@@ -10,7 +10,7 @@ from dfs.disk.file_systems import UNRAID_SHARE
 from dfs.serve.mounts import FileSystem
 
 MAX_NAMED = 4  # branches in one message
-OWN_DISK = "name a folder on a local disk with ext4 or XFS instead"
+OWN_DISK = "use a folder on a local disk with ext4 or XFS instead"
 
 
 def message(path: str, found: FileSystem, is_in_use: bool) -> str:
@@ -21,17 +21,17 @@ def message(path: str, found: FileSystem, is_in_use: bool) -> str:
 
 def _alternative(path: str, found: FileSystem, is_in_use: bool) -> str:
     if found.kind == UNRAID_SHARE:
-        return "name a new folder on each disk instead, such as /mnt/disk1/dfs-1 and /mnt/disk2/dfs-2"
+        return "use a new folder on each disk instead, such as /mnt/disk1/dfs-1 and /mnt/disk2/dfs-2"
     if not found.is_pool:
         return OWN_DISK
     if not found.branches:
-        return "name a new folder on each of the pool's disks instead"
+        return "use a new folder on each of the pool's disks instead"
 
     # On a branch, the path that the disk has in the pool is a part of that disk.
     name = f"{os.path.basename(path)}-direct" if is_in_use else "dfs"
     folders = [os.path.join(branch, name) for branch in list(found.branches)[:MAX_NAMED]]
     more = " and so on" if len(found.branches) > MAX_NAMED else ""
-    return f"name a new folder on each of the pool's disks instead: {shlex.join(folders)}{more}"
+    return f"use a new folder on each of the pool's disks instead: {shlex.join(folders)}{more}"
 
 
 def is_part_of(path: str, pooled_path: str, pool: FileSystem) -> bool:

@@ -176,7 +176,7 @@ def _events_flags(parser: Parser) -> None:
     parser.epilog = """examples:
   dfs notify events photos                            show the rules
   dfs notify events photos --to app --suffix .jpg     add one"""
-    parser.add_argument("bucket", type=flags.prefix, help="a top folder")
+    parser.add_argument("bucket", type=flags.prefix, help="the name of a bucket")
     parser.add_argument("--to", metavar="NAME", help="add a rule for the target of this name")
     parser.add_argument("--on", metavar="EVENTS", help=f"of {','.join(WORDS)}, or S3's names (default: put,delete)")
     parser.add_argument("--prefix", help="only keys that begin so, without the bucket's name")
@@ -186,7 +186,7 @@ def _events_flags(parser: Parser) -> None:
 
 def _check_events(options: argparse.Namespace) -> None:
     if not options.bucket.strip("/") or "/" in options.bucket.removesuffix("/"):
-        raise UsageError("only a top folder has rules", "name that, and the rest with --prefix")
+        raise UsageError("only a bucket has rules", "name that, and the rest with --prefix")
     if (options.on or options.prefix or options.suffix) and (options.off or options.to is None):
         raise UsageError("--on, --prefix and --suffix describe a new rule", "use them with --to, and without --off")
 

@@ -63,7 +63,7 @@ class EventTests(HistoryCase):
             ("events p --to nobody", 1, "no target named"),
             ("events p --to app --on get", 1, "is not an event"),
             ("events p --suffix .jpg", 2, "with --to"),
-            ("events p/sub --to app", 2, "only a top folder"),
+            ("events p/sub --to app", 2, "only a bucket"),
             ("events none --to app", 3, "no folder"),
         ):
             self.dfs(f"notify {line}", code)

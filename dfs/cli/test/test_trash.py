@@ -91,3 +91,15 @@ class LimitTests(TrashCase):
         leader.start()
         self.cluster.run(self.cluster.wait_ready())
         self.assertIn("erased 2 files", self.problems()[0])
+
+    def test_limit_is_raised(self):
+        """The advised restart with a higher limit ends the problem, and the trash keeps all files."""
+        self.patch(housekeeping, "SPARED_MS", 600_000)
+        self.dfs("rm -r p")
+        self.assertIn("raise or unset DFS_TRASH_FILES", self.problems()[0])
+        leader = self.cluster.leader()
+        leader.kill()
+        leader.build = self.cluster._meta_builder(leader.host, lambda config: evolve(config, trash_files=10))
+        leader.start()
+        self.cluster.run(self.cluster.wait_ready())
+        self.assertEqual((self.problems(), len(self.listed())), ([], 3))

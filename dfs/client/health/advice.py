@@ -23,6 +23,7 @@ from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, h
 from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.disk.probe import DiskState
+from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived, safe_scheme
@@ -37,7 +38,11 @@ LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are 
 GROWTH = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
-FIND_UNREADABLE = Advice("See which files are affected.", "Keep every missing or failed disk.", (("dfs", "fsck"),))
+FIND_UNREADABLE = Advice(
+    "See which files are affected.",
+    "Keep every missing or failed disk. If you can, mount it again: that may make the files readable.",
+    (("dfs", "fsck"),),
+)
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
     "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
@@ -50,12 +55,19 @@ FIND_SINGLE_COPIES = Advice(
     "until it is stored again.",
     (("dfs", "redundancy"),),
 )
-SEE_CONVERSION = Advice("See why the files cannot be converted.", commands=(("dfs", "redundancy"),))
+SEE_CONVERSION = Advice(
+    "See which buckets wait for their redundancy, and why.",
+    "If they lack a disk or free space, add that. dfs then goes on by itself.",
+    (("dfs", "redundancy"),),
+)
 BACK_UP = Advice("Make a backup now, to see why it fails.", commands=(("dfs", "meta", "backup"),))
 BACK_UP_EARLY = Advice(
     "The next backup waits, because the last one took long. Start it now.", commands=(("dfs", "meta", "backup"),)
 )
-END_READ_ONLY = Advice("To change files, use the cluster itself: `dfs serve` without --read-only.")
+END_READ_ONLY = Advice(
+    "To change files, use the cluster itself.",
+    "If it does not run, stop this `dfs serve --read-only`, and start `dfs serve` with your usual command.",
+)
 NAME_MORE_DISKS = Advice(
     "See which files are affected, and start `dfs serve --read-only` with more disks.", commands=(("dfs", "fsck"),)
 )
@@ -65,6 +77,7 @@ ADD_DISK = {
     POD: "Raise `replicas` with `helm upgrade --reuse-values`.",
 }
 CHECK_DISK = Advice("Check the disk and its cable (see `dmesg`), or replace the disk.")
+HANDS_OFF = "Never remove the files of dfs itself, such as the folders `chunks` and `metadata`."
 CURES = {
     ProblemKind.MIRROR: Advice("See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),)),
     ProblemKind.EVENTS_LATE: Advice(
@@ -84,23 +97,30 @@ CURES = {
         "Until then, the audit log has no address for its clients, and a policy by address or by HTTPS refuses them.",
     ),
     ProblemKind.UPLOADS_WAIT: Advice(
-        "Free space on the gateway's disks if they are full, or else raise DFS_GATEWAY_MEMORY.",
+        "If the gateway's disks are full or missing, free space there or mount them.",
+        "Otherwise raise DFS_GATEWAY_MEMORY in its environment, and restart it. "
         "This problem is shown for a minute after the last long wait.",
     ),
     ProblemKind.CLOCK: Advice(
         "Set the clock of that machine.", "If the clock is already right, this problem ends within a day."
     ),
-    ProblemKind.CLONE: Advice(
-        "The disk was cloned. Stop dfs on one of the two copies, but do not erase that copy.",
-        "This problem ends when you restart dfs on the other copy.",
-    ),
-    ProblemKind.UNUSED_FOLDER: Advice("Fix that folder, or start `dfs serve` without it."),
     ProblemKind.EXPOSED_FOLDER: Advice(
-        "Until the folder is moved, remove no bucket in MinIO.",
-        "If MinIO is gone for good, delete its folder .minio.sys instead.",
+        "Until you have moved the folder, remove no bucket in MinIO.", "That could erase the files of dfs on this disk."
+    ),
+    ProblemKind.METADATA_BEHIND: Advice(
+        "Check that its disk has free space, and that the other metadata servers run and can reach it.",
+        "dfs keeps trying by itself.",
+    ),
+    ProblemKind.METADATA_DAMAGED: Advice("Check that disk and its cable (see `dmesg`), and the memory of its machine."),
+    ProblemKind.METADATA_READ_ONLY: Advice(
+        "Move or remove what other programs have stored on those disks.", f"dfs then goes on by itself. {HANDS_OFF}"
+    ),
+    ProblemKind.METADATA_STORE: Advice(
+        "If that disk is full, free space there for a second copy of the metadata.",
+        f"dfs tries again by itself. {HANDS_OFF}",
     ),
     ProblemKind.MEMORY: Advice(
-        "Give dfs more memory, or lower DFS_GATEWAY_MEMORY. Then restart `dfs serve`.",
+        "Give dfs more memory, or lower DFS_GATEWAY_MEMORY in its environment (48MiB at least). Then restart it.",
         "Each million copies and shards takes about 20 MiB. If a server was killed, this is shown for a day.",
     ),
     ProblemKind.HALF_MOVED: Advice(
@@ -109,13 +129,13 @@ CURES = {
     ),
 }
 START_SERVE = "start `dfs serve` if it is stopped, or read its log (for a service, see `systemctl status dfs`)"
-HANDS_OFF = "Never remove the files of dfs itself, such as the folders `chunks` and `metadata`."
 ERASED = {
     Remedy.EMPTY_TRASH: "the files in the trash",
     Remedy.END_UPLOADS: "all files in the trash and the unfinished uploads",
-    Remedy.DROP_HISTORY: "the deleted files, the snapshots and the history of {folder}",
-    Remedy.DROP_VERSIONS: "the deleted files, the older versions, the snapshots and the history of {folder}",
+    Remedy.DROP_HISTORY: "the past of {folder} (its deleted files, snapshots and history)",
+    Remedy.DROP_VERSIONS: "the past of {folder} (its deleted files, older versions, snapshots and history)",
 }
+RESTORE_NOW = "Restore what you need now: `dfs trash list` shows the files, and `dfs trash restore` brings one back."
 
 
 def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
@@ -150,7 +170,10 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
     add = evolve(add, reason=joined(add.reason, holders))
     if space is not None and space.remedy in ERASED:
         text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
-        return add, Advice(text, f"That frees {space.gain}.", (tuple(shlex.split(space.command)),))
+        is_of_trash = space.remedy in (Remedy.EMPTY_TRASH, Remedy.END_UPLOADS)
+        preview = "dfs trash list" if is_of_trash else f"dfs history show {shlex.quote(space.place)}"
+        reason = f"That frees {space.gain}. Present files stay. Look at `{preview}` first. This asks before it erases."
+        return add, Advice(text, reason, (tuple(shlex.split(space.command)),))
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
         servers = {each.server for each in space.filled}
         filled = [disk for disk in layout.disks if disk.name in servers]
@@ -167,14 +190,15 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
 def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
     """What makes the trash keep its files for their time."""
     if cause is TrashCause.SETTING:
-        text = "Restore what you need now. To keep more, raise or unset DFS_TRASH_FILES on all machines, and restart."
+        text = f"{RESTORE_NOW} To keep more, raise or unset DFS_TRASH_FILES on all machines, and restart."
         return (Advice(text),)
     if cause is TrashCause.TABLES:
-        text = "Restore what you need now. To keep more, free space on the disks that hold the metadata."
+        text = f"{RESTORE_NOW} To keep more, free space on the disks that hold the metadata."
         return (Advice(text, "With DFS_STORE=semidbm the limit is memory, so choose another store instead."),)
     if any(disk.is_nearly_full and disk.is_working for disk in facts.layout.disks):
         return make_room(facts)
-    return (Advice("Check whether you miss a file.", "The disks have free space again. This ends within a day."),)
+    reason = "Only files that had been deleted or replaced were erased. This problem ends within a day."
+    return (Advice("Nothing is left to do: the disks have free space again.", reason),)
 
 
 def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
@@ -196,7 +220,8 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
         text = "Look at `dmesg`. Before you replace the disk, check that no file would be lost with it."
         reason = "The disk can still be read, and its data is being copied to other disks that have free space."
-        return Advice(text, joined(which, cause, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
+        preview = "This command does the check, and changes nothing."
+        return Advice(text, joined(which, cause, complaint, reason, preview), (_what_if_lost([disk], layout),))
     if layout.platform(disk.host) == POD:
         text = f"If the volume is lost, delete its claim and the pod {layout.machine_name(disk.host)}."
         return Advice(text, joined("The pod returns with an empty volume, which heals.", keep, complaint, cause))
@@ -214,6 +239,17 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", reason)
 
 
+def _what_if_lost(disks: Sequence[Disk], layout: Layout) -> tuple[str, ...]:
+    """The command that counts the files which only these disks hold."""
+
+    def word(disk: Disk) -> str:
+        if layout.starter is not Starter.SERVE or not disk.path or "," in disk.path:
+            return disk.name
+        return f"{layout.machine_name(disk.host)}:{disk.path}" if len(layout.machines) > 1 else disk.path
+
+    return "dfs", "whatif", "--lose", ",".join(map(word, disks))
+
+
 def _mount_again(disk: Disk, layout: Layout) -> tuple[str, str]:
     """Where a disk is to be mounted, and what follows.  A container never sees a later mount of its host."""
     if layout.platform(disk.host):
@@ -225,31 +261,39 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
     """What follows :func:`mend_disk` for a disk that can still be read."""
     if disk.condition is not DiskState.READ_ONLY or disk.is_lost:
         return []
+    otherwise = "If files would be lost, leave it until they are copied. Add a disk if the others cannot take them."
     if layout.starter is not Starter.SERVE:
-        return [Advice(f"If no file would be lost, stop {disk.name}, repair or replace its disk, and start it.")]
+        text = f"If no file would be lost, stop {disk.name}, repair or replace its disk, and start it."
+        return [Advice(text, otherwise)]
     if layout.platform(disk.host) == POD:
-        return [Advice(f"If no file would be lost, delete its claim and the pod {layout.machine_name(disk.host)}.")]
+        text = f"If no file would be lost, delete its claim and the pod {layout.machine_name(disk.host)}."
+        return [Advice(text, otherwise)]
     how = f" with `{shlex.join(['umount', '-l', disk.path])}`" if disk.path else ""
     then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
     if layout.platform(disk.host):
         how, then = " on the host", "Stop the container first. Repair or replace the disk, and start the container."
-    return [Advice(f"If no file would be lost, unmount the disk{how}.", then)]
+    return [Advice(f"If no file would be lost, unmount the disk{how}.", joined(then, otherwise))]
 
 
-def place_pieces(layout: Layout) -> Advice:
-    return add_disk(layout, f"Add a {layout.noun}.", "Each copy or shard of a file must be on a different one.")
+def place_pieces(layout: Layout, obstacle: RepairObstacle) -> Advice:
+    """For copies and shards that no disk can take."""
+    text = f"Add a {layout.noun}."
+    reason = f"Each copy or shard of a file must be on a different {layout.noun}."
+    if obstacle is RepairObstacle.NO_FREE_SPACE:
+        text = f"Add a {layout.noun}, or free space on those that are full."
+    return add_disk(layout, text, reason)
 
 
-def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> Advice:
+def after_replacement(layout: Layout, can_read: bool | None, obstacle: RepairObstacle | None) -> Advice:
     """A new disk is filled from the others, so what only the old one held does not come back by itself.
 
-    :param is_stuck: no disk can take some of the missing pieces.
+    :param obstacle: why no disk can take some of the missing pieces; None if all have a place.
     """
     if can_read is False:
         how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
         how = ADD_DISK[CONTAINER] if layout.platform() == CONTAINER else how
         return Advice("Keep the old disk, and bring it back.", joined("Some files cannot be repaired without it.", how))
-    todo = place_pieces(layout) if is_stuck else WAIT
+    todo = WAIT if obstacle is None else place_pieces(layout, obstacle)
     return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
 
@@ -351,33 +395,35 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
     :param leader: its folder has the served state.  Another voter may be of the other side until it is replaced.
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
-    merges = "Files that only the other state has are added. Its renames, deletes, users and settings are not."
+    merges = "Files that only the other metadata has are added. Its renames, deletes, users and settings are not."
     if layout.starter is not Starter.SERVE:
-        return [Advice("Keep the state that is served.", joined(merges, holds), (("dfs", "rebuild"),))]
+        return [Advice("Keep the files as they are served now.", joined(merges, holds), (("dfs", "rebuild"),))]
     served = next((member for member in layout.members if member.name == leader and member.path), None)
     if served is None:  # the machines have not told their paths yet
-        return [Advice("Look again in a minute. dfs then shows the commands that choose a state.", holds)]
+        return [Advice("Look again in a minute. dfs then shows the commands with which you choose.", holds)]
 
     host, is_folder, path = witness.partition(":/")
     other = f"/{path}"
     servers: list[Disk | Member] = [*layout.disks, *layout.members]
     if is_folder and (host, dirname(other)) not in [(each.host, each.path) for each in servers]:
-        merges = "The other state lies on a clone of a disk, so the files that only that state has are not added."
+        merges = "The other metadata lies on a clone of a disk, so the files that only the clone has are not added."
     here = commands.line_of(layout, served.host)
     own = f"{served.path}/{METADATA}"
-    keep = commands.recover(here, "To keep the state that is served", joined(merges, holds), own)
+    keep = commands.recover(here, "To keep the files as they are served now", joined(merges, holds), own)
     if not is_folder:
         mount = Advice("If a disk with the newer metadata is away, mount it before you choose.")
         elsewhere = Advice("If a machine that serves nothing has that disk, run `dfs status` there.")
         return [mount, elsewhere, keep] if len(layout.machines) > 1 else [mount, keep]
 
+    undone = "That undoes the renames, deletes, users and settings that only the served metadata has."
+    undone = joined(undone, "You can choose again later.")
     there = commands.line_of(layout, host)
     if not (there.disks or there.metadata):  # a machine that the cluster does not know, such as one with a clone
         there = evolve(there, disks=(dirname(other),))
     return [
+        commands.read_only(there, "To look at the files of the other metadata first", other),
         keep,
-        commands.recover(there, "To go on from the other state instead", "You can choose again later.", other),
-        commands.read_only(there, "To see the files of the other state first", other),
+        commands.recover(there, "To go on from the other metadata instead", undone, other),
     ]
 
 
@@ -404,7 +450,10 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
 
 def upgrade(where: str) -> Advice:
     """For servers that are refused as too old."""
-    why = "Stop all old servers before you start one. Keep the disks as they are: dfs then uses them again."
+    why = (
+        "Install the version that the others run. If several are too old, stop them all before you restart the first. "
+        "Keep the disks as they are: dfs then uses them again."
+    )
     return Advice(f"Upgrade dfs on {where}, and restart it.", why)
 
 
@@ -427,7 +476,11 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
     if layout.starter is not Starter.SERVE or not is_read_only or sum(disk.is_working for disk in layout.disks) != 1:
         return []
     text = f"Or go on with one copy, once {layout.phrase(others)} {'is' if len(others) == 1 else 'are'} unmounted."
-    return [Advice(text, "The disk's own problem says when that is safe. DFS_WRITE_QUORUM must not ask for more.")]
+    reason = (
+        f"Unmount only if `{shlex.join(_what_if_lost(others, layout))}` counts no lost file. New files are then lost "
+        "if the last disk fails too. If you have set DFS_WRITE_QUORUM to more than 1, unset it and restart."
+    )
+    return [Advice(text, reason)]
 
 
 # ---- alarms that no other problem explains
@@ -453,9 +506,61 @@ def leave_unsafe_folder(subject: str, layout: Layout) -> list[Advice]:
     return [add, Advice("Once they are added, move its files.", reason, (lower, retire))]
 
 
+def _stop_clone(disk: Disk, layout: Layout) -> Advice:
+    text = f"The disk was cloned. The cluster uses the copy at {disk.address}, so stop dfs on the other copy."
+    server = f"`dfs serve` on {layout.machine_name(disk.host)}" if layout.starter is Starter.SERVE else disk.name
+    keep = "Do not erase that copy: if it was used by itself, it may hold files that the cluster lacks."
+    return Advice(text, f"{keep} Then restart {server}, which ends this problem.")
+
+
+def _check_network(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
+    """:param subject: the name of a chunk server, or two names with a word between them."""
+    by_name = {disk.name: disk for disk in layout.disks}
+    names = subject.split(" ")
+    if names[0] not in by_name or names[-1] not in by_name:
+        return [Advice("Check the network between the machines.")]
+    source = layout.machine_name(by_name[names[0]].host)
+    target = by_name[names[-1]]
+
+    if kind is ProblemKind.SLOW_LINK:
+        text = f"Check the network link of {source}: its cable, and the speed that `ethtool` shows."
+        return [Advice(text, "dfs makes the copies that an upload has left out afterwards.")]
+    if kind is ProblemKind.MTU:
+        text = f"On {source}, run `ping -M do -s 1472 {target.host.strip('[]')}`, and lower the size until it answers."
+        return [Advice(text, "That size plus 28 (48 with IPv6) is the MTU to set on both machines.")]
+    return [Advice(f"Check that the network and the firewall let {source} connect to {target.address}.")]
+
+
+def _start_gateway(name: str, layout: Layout) -> Advice:
+    host = host_of(name)
+    if layout.starter is not Starter.SERVE or host not in layout.machines:
+        return Advice("Start the gateway again, and read its log.")
+    text = f"Check that `dfs serve` runs on {layout.machine_name(host)}, and read its log."
+    return Advice(text, "It starts its gateway by itself. The log of a service is in `journalctl -u dfs`.")
+
+
+def _renew_key(name: str, layout: Layout) -> Advice:
+    servers: list[Disk | Member] = [*layout.disks, *layout.members]
+    where = next((layout.machine_name(each.host) for each in servers if each.name == name), "its machine")
+    text = f"Copy the key file that `dfs key retire` wrote over the old one on {where}, and restart dfs there."
+    return Advice(text, "That file is the --key-file of that command, or else cluster.key in its --dir.")
+
+
+def _check_metadata_disk(kind: ProblemKind, name: str, layout: Layout) -> list[Advice]:
+    check = "Check the disk, its cable and its mount."
+    if layout.starter is Starter.SERVE:
+        return [Advice(check, "If the disk is lost, `dfs serve` moves the metadata by itself.")]
+    restart = f"Then start {name} again." if kind is ProblemKind.METADATA_FOLDER else ""
+    remove = ("dfs", "meta", "remove", "--name", name)
+    reason = "Then start a server with another name, an empty folder and --join, and add it with `dfs meta add`."
+    return [Advice(check, restart), Advice(f"Only if the disk is lost, remove {name}.", reason, (remove,))]
+
+
 def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | None) -> list[Advice]:
     """Empty if the alarm's own sentence says all that is known."""
     is_served = layout.starter is Starter.SERVE
+    disk = next((disk for disk in layout.disks if disk.name == subject), None)
+    member = next((member for member in layout.members if member.name == subject), None)
     if kind is ProblemKind.FORKED:
         return choose_side(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
@@ -467,7 +572,9 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.METADATA_SET_ASIDE:
         host, _, path = subject.partition(":/")
         reason = "It erases only that old metadata, for good. Keeping it does no harm."
-        return [commands.discard(commands.line_of(layout, host), "If you miss no file", reason, f"/{path}")]
+        line = commands.line_of(layout, host)
+        look = commands.read_only(line, "To see which files it lists", f"/{path}")
+        return [look, commands.discard(line, "If you miss no file", reason, f"/{path}")]
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),
@@ -478,18 +585,42 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.REPLACED_FOLDER:
         mount = "If the old disk is not mounted, mount it"
         mount += "." if is_served else ", and start its server again."
-        return [Advice(mount), Advice("If it is lost, remove it.", commands=(("dfs", "node", "remove", subject),))]
+        reason = (
+            f"{subject} stands for the old folder alone, so the running server stays. "
+            "dfs forgets that folder only once all its data has enough copies elsewhere."
+        )
+        return [Advice(mount), Advice("If it is lost, remove it.", reason, (("dfs", "node", "remove", subject),))]
     if kind is ProblemKind.UNKNOWN_REPLICAS:
-        reason = "Files that you had deleted may come back too. Delete again what you do not want."
-        rebuild = Advice("Add the files that this data belongs to.", reason, (("dfs", "rebuild"),))
-        if not any(disk.name == subject and disk.is_leaving for disk in layout.disks):
+        reason = (
+            "This command reads their names from the data. Files that you had deleted may come back too. "
+            "Delete again what you do not want. Until then, the data only takes space."
+        )
+        rebuild = Advice("Bring back the files that this data belongs to.", reason, (("dfs", "rebuild"),))
+        if disk is None or not disk.is_leaving:
             return [rebuild]
         remove = ("dfs", "retire") if is_served else ("dfs", "node", "remove")
         waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds this data."
-        return [rebuild, Advice("Or give this data up.", waits, ((*remove, subject, "--discard-unknown"),))]
+        return [rebuild, Advice("Or give this data up for good.", waits, ((*remove, subject, "--discard-unknown"),))]
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
-        how = "`dfs serve` moves the metadata by itself" if is_served else "replace the server (doc/by-hand.md)"
-        return [Advice("Check the disk, its cable and its mount.", f"If the disk is lost, {how}.")]
+        return _check_metadata_disk(kind, subject, layout)
+    if kind is ProblemKind.METADATA_SPACE and member is not None:
+        return [free_members([member], layout)]
+    if kind is ProblemKind.METADATA_DIFFERS:
+        how = "`dfs serve` replaces a metadata server that you remove, with a copy from the others."
+        if not is_served:
+            how = "Keep the folder of a server that you remove as evidence, and add a new one with `dfs meta add`."
+        return [Advice("Test the memory and the disk under a metadata server that differs.", how)]
+    if kind is ProblemKind.CLONE and disk is not None:
+        return [_stop_clone(disk, layout)]
+    if kind in (ProblemKind.BROKEN_LINK, ProblemKind.SLOW_LINK, ProblemKind.MTU):
+        return _check_network(kind, subject, layout)
+    if kind is ProblemKind.GATEWAY:
+        return [_start_gateway(subject, layout)]
+    if kind is ProblemKind.RETIRED_KEY:
+        return [_renew_key(subject, layout)]
+    if kind is ProblemKind.UNUSED_FOLDER:
+        machine = layout.machine_name(subject.partition(":/")[0])
+        return [Advice(f"If you can do without this folder, start `dfs serve` without it on {machine}.")]
     return [CURES[kind]] if kind in CURES else []
 
 

@@ -14,6 +14,7 @@ from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.local_cluster import is_metadata_disk
 
 UNKNOWN_KEY_FILE = "KEY_FILE"
+BESIDE_SERVE = "Type it as the user of `dfs serve`. If that runs there, leave it running."
 PLACES = {CONTAINER: "in the container on {}", POD: "in the pod {}"}
 
 
@@ -62,6 +63,7 @@ def _from(base: str) -> tuple[str, ...]:
 
 
 def _serve(line: ServeLine, purpose: str, reason: str, *flags: str) -> Advice:
+    reason = joined(reason, BESIDE_SERVE)
     words = ["dfs", "serve", *flags, *line.disks]
     if line.metadata:
         words += ["--metadata", line.metadata]

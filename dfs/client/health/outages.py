@@ -19,7 +19,7 @@ from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind, ServeOutage
 
 NOT_SERVED = "No file can be read or stored."
-MAY_LOSE = "The latest renames, deletes and changes of users or settings may be lost."
+MAY_LOSE = "It deletes no file. The latest renames, deletes and changes of users or settings may be lost."
 
 PASSING = frozenset((Cause.FAILOVER, Cause.OPENING, Cause.REPLACING_TABLES))
 """The causes that end by themselves."""
@@ -86,7 +86,7 @@ def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) ->
 def _full_disks(outage: ServeOutage) -> Words:
     places = listed(outage.places)
     summary = f"{places} {'is' if len(outage.places) == 1 else 'are'} so full that dfs cannot write its metadata."
-    reason = f"dfs then goes on by itself. {HANDS_OFF}"
+    reason = f"If there are none, enlarge the file system. dfs then goes on by itself. {HANDS_OFF}"
     return summary, [Advice(f"Remove files that other programs have stored on {places}.", reason)]
 
 
@@ -116,11 +116,12 @@ def _forked(outage: ServeOutage) -> Words:
     here = outage.line.machine
     other = listed(outage.places)
     summary = f"{here} and {other} were used separately, and {other} lacks changes that {here} has."
-    steps = [Advice(f"To keep the state of {other}, run `dfs status` there, and type the first command that it shows.")]
+    steps = [Advice(f"To keep the files as {other} serves them, run `dfs status` there, which shows the command.")]
     if outage.base:
         reason = f"Files that only {other} has are added. Its renames, deletes, users and settings are lost."
         steps += _look(outage)
-        steps.append(commands.recover(outage.line, f"To keep the state of {here} instead", reason, outage.base))
+        purpose = f"To keep the files as {here} has them instead"
+        steps.append(commands.recover(outage.line, purpose, reason, outage.base))
     return summary, steps
 
 
@@ -153,7 +154,8 @@ def _failover(outage: ServeOutage) -> Words:
 
 def _opening(outage: ServeOutage) -> Words:
     summary = f"The metadata on {listed(outage.places)} is still being opened."
-    return summary, [wait("after an upgrade this can take minutes", "If it takes longer, a disk may hang.")]
+    hangs = "If the disk is idle meanwhile, it may hang: look at `dmesg`, and check its cable."
+    return summary, [wait("after an upgrade this can take minutes", hangs)]
 
 
 def _replacing_tables(outage: ServeOutage) -> Words:
@@ -171,7 +173,9 @@ def _missing_members(outage: ServeOutage) -> Words:
 
 def _no_election(outage: ServeOutage) -> Words:
     summary = "All metadata servers answer, but they cannot work together."
-    return summary, [Advice("Check the firewall between the machines, and the disks' free space.", _notes(outage))]
+    text = "Check the firewall between the machines, and the disks' free space."
+    ports = "The metadata servers use TCP ports from 7001 up. If both are fine, read the log of each `dfs serve`."
+    return summary, [Advice(text, joined(_notes(outage), ports))]
 
 
 WORDS: dict[str, Callable[[ServeOutage], Words]] = {

@@ -28,12 +28,19 @@ from dfs.runtime.local_cluster import is_metadata_disk
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
+OF_ONE_SERVER = (
+    Kind.METADATA_DISK, Kind.METADATA_SPACE, Kind.METADATA_FOLDER, Kind.METADATA_BEHIND, Kind.METADATA_STORE,
+    Kind.METADATA_DAMAGED, Kind.REPLACED_FOLDER, Kind.RETIRED_KEY, Kind.BROKEN_LINK, Kind.SLOW_LINK, Kind.MTU,
+)  # fmt: skip
+"""The alarms after which an owner asks whether files are lost, and whose sentence cannot tell."""
+
 FOR_CAUSE = {
     TrashCause.DISKS: "for lack of space on the disks",
     TrashCause.TABLES: "for lack of space for the metadata",
     TrashCause.SETTING: "because of a limit that was set",
 }
 CHECKING = "The files are being checked."
+NO_LOSS = "No file is lost."
 
 
 def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, ...]:
@@ -46,7 +53,7 @@ def _loss(facts: Facts, can_read: bool | None) -> str:
     if awaited(facts):
         return "Some files cannot be read now."
     if can_read is not False:
-        return "No file is lost." if can_read else CHECKING
+        return NO_LOSS if can_read else CHECKING
     if (lost := lost_files(facts)) is None:
         return "Some files cannot be read."
     files = count(lost.present, "file") if lost.present else count(lost.past, "deleted or replaced file")
@@ -196,7 +203,7 @@ class _Finder:
             self._take(name, Kind.GATEWAY)
         names = tuple(disk.name for disk in disks)
         if self._take(host, Kind.SPLIT_BRAIN):
-            summary = f"The machine {self._layout.machine_name(host)} serves another state of this cluster by itself."
+            summary = f"The machine {self._layout.machine_name(host)} runs a separate copy of this cluster."
             todo = tuple(advice.for_alarm(Kind.SPLIT_BRAIN, host, self._layout, self._facts.leader))
             effect = joined("Its clients see other files.", self._loss)
             return Problem(Kind.SPLIT_BRAIN, host, Tone.MISSING, summary, effect, todo, names)
@@ -225,10 +232,12 @@ class _Finder:
         mend = advice.mend_disk(disk, layout, self._can_read is not True, complaint)
         todo = (mend, *advice.take_out(disk, layout), *advice.forget([disk], self._facts))
         if is_replaced:
-            is_stuck = self._facts.healing is not None and self._facts.healing.aside > 0
+            healing = self._facts.healing
+            obstacle = healing.obstacle if healing is not None and healing.aside else None
+            is_stuck = obstacle is not None
             filling = ", but some of its data fits on no disk" if is_stuck else ", and the new disk is being filled"
             summary = f"{name} was replaced{' by an empty disk' if self._can_read is False else filling}."
-            todo = (advice.after_replacement(layout, self._can_read, is_stuck),)
+            todo = (advice.after_replacement(layout, self._can_read, obstacle),)
         return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, self._loss, todo, (disk.name,))
 
     # ---- the files
@@ -239,7 +248,7 @@ class _Finder:
             lost = [disk for disk in layout.disks if disk.is_lost]
             files = lost_files(self._facts)
             their = "its" if files and (files.present or files.past) == 1 else "their"
-            others = f"More may be on {layout.phrase(lost)}." if lost else ""  # or they were corrupt before
+            others = f"The missing ones may be on {layout.phrase(lost)}." if lost else ""  # or they were corrupt
             effect = others and f"Too few of {their} copies or shards are left. {others}"
             census = self._facts.census
             groups = census.groups if census and not census.age_ms else ()
@@ -260,7 +269,8 @@ class _Finder:
         if healing is not None and (healing.aside or singles) and self._can_read is not False:
             summary = f"Some files lack a copy or a shard, and no {layout.noun} can take it."
             effect = "Some would not survive another loss." if healing.single else ""
-            yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (advice.place_pieces(layout),))
+            todo = (advice.place_pieces(layout, healing.obstacle),)
+            yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, todo)
         elif coding is not None and coding.exposed_bytes and coding.obstacle and not is_silent:
             summary = f"{format_size(coding.exposed_bytes)} of files are less safe than is set for their bucket."
             why = sentence_of(coding.obstacle)
@@ -311,10 +321,10 @@ class _Finder:
             return
         ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
         if trash.threat is not None and (trash.cut or trash.threat is not TrashCause.DISKS):
-            cause, summary = trash.threat, "The trash ends early"
+            cause, summary = trash.threat, "The trash erases files early"
             effect = joined(ended, sentence_of(trash_warning(trash)))
         elif trash.cut:
-            cause, summary, effect = trash.cut.cause, "The trash has ended early", ended
+            cause, summary, effect = trash.cut.cause, "The trash could not keep its files", ended
         else:
             return
         todo = advice.keep_trash(self._facts, cause)
@@ -351,6 +361,8 @@ class _Finder:
             where = ""
             if disk and layout.starter is Starter.SERVE and layout.disk_name(disk) not in sentence:
                 where = f"That is {layout.disk_name(disk)}."
+            if kind in OF_ONE_SERVER and self._loss == NO_LOSS:
+                where = joined(where, NO_LOSS)
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 sentence, _, sides = sentence.partition(": ")

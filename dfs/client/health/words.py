@@ -13,6 +13,7 @@ from dfs.protocol.redundancy import Scheme
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 NUMBERS = {1: "one", 2: "two", 3: "three", 4: "four"}
+FIRST_WORDS = frozenset(("the", "no", "nobody", "nothing", "large", "too", "events", "requests", "uploads"))
 _FIGURE = re.compile(r"(?<![\w./:-])\d[\d,]*(\.\d+)?(?![\w:-]|\.\d)( (([KMGTP]i)?B|s|min|h|d)\b)?|s\b")
 
 
@@ -23,7 +24,7 @@ def joined(*sentences: str) -> str:
 
 def sentence_of(message: str) -> str:
     """A server's message as a sentence.  Most begin with a name or a path, whose case must stay."""
-    is_word = message.startswith(("the ", "no ", "nothing ", "large ", "too "))
+    is_word = message.partition(" ")[0] in FIRST_WORDS
     return message and f"{message[0].upper() + message[1:] if is_word else message}."
 
 

@@ -360,6 +360,9 @@ class SendingTests(EventCase):
         self.assertEqual(self.problems(), [("events-lost", "box/")])
         self.app.refuses = lambda document: False
         self.assertEqual(self.told(after=20.0), ["Put box/b", "Put box/c"])
+        self.patch(feed_readers, "LOSS_SHOWN_MS", 1000)
+        self.wait(5.0)
+        self.assertEqual(self.problems(), [])
 
     def test_position_passes_other_changes(self):
         """Changes that no rule asks for may leave the feed without an alarm."""

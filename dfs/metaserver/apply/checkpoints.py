@@ -74,14 +74,16 @@ class Difference:
 
     def sentence(self) -> str:
         """Describe the difference, and what the operator should do."""
+        odd = " and ".join(self.odd)
         if not self.others:
             return (
-                f"the tables of {' and '.join(self.odd)} differ at entry {self.index}, and no majority tells which are "
-                "right: stop writing, keep the folders, and compare them"
+                f"the metadata of {odd} differs at log entry {self.index}, and no majority tells which is right: "
+                "stop all uploads, and keep the disks as they are"
             )
+        removals = " and ".join(f"`dfs meta remove --name {name}`" for name in self.odd)
         return (
-            f"the tables of {' and '.join(self.odd)} differ from those of {' and '.join(self.others)} at entry "
-            f"{self.index}: stop {' and '.join(self.odd)}, keep the folder for inspection, and replace the member"
+            f"{odd} {'has' if len(self.odd) == 1 else 'have'} other metadata than {' and '.join(self.others)} "
+            f"at log entry {self.index}: run {removals} to go on with that of the majority"
         )
 
 

@@ -34,12 +34,12 @@ def _judge_targets(leader: Leader, targets: list[Progress]) -> None:
     now_ms, late, lost = leader.now_ms(), {}, {}
     for folder, target, oldest, missed_ms, skipped in targets:
         if oldest and age_ms(oldest, now_ms) > LATE_MS:
-            late[target] = f"events have waited for the target {target} for more than {LATE_MS // 60_000} minutes"
+            late[target] = f"events have waited for the target '{target}' for more than {LATE_MS // 60_000} minutes"
         if missed_ms and now_ms < missed_ms + LOSS_SHOWN_MS:
-            lost[folder] = f"the feed of {quoted(folder)} has dropped changes before the target {target} got them"
+            lost[folder] = f"events of the bucket {quoted(folder)} were dropped before the target '{target}' got them"
         elif skipped and skipped.is_recent(now_ms):
             events = "an event" if skipped.count == 1 else f"{skipped.count:,} events"
-            what = f"{events} of the bucket {quoted(folder)} that the target {target} did not take"
+            what = f"{events} of the bucket {quoted(folder)} that the target '{target}' did not take"
             lost.setdefault(folder, f"dfs has passed over {what}; `dfs notify list` names the last one")
     leader.services.alarms.replace(ProblemKind.EVENTS_LATE, late)
     leader.services.alarms.replace(ProblemKind.EVENTS_LOST, lost, {folder: folder for folder in lost})

@@ -72,15 +72,15 @@ def sentence(served: Lineage, fork: Fork) -> str:
     """When the sides parted, and what each has."""
     parted, witness = parting(served, fork.lineage), fork.where or "A machine's memory"
     if not fork.lineage.has_runs:  # each of its entries counts as a change
-        what = f"{witness} was last written by a release before 0.5.0, and may have changes that the served state lacks"
+        what = f"{witness} was last written by a release before 0.5.0, and may have changes that the cluster lacks"
         return f"the cluster's history may have forked: {what}"
-    what = f"{witness} {'holds' if fork.has_member else 'knows of'} changes that the served state lacks"
+    what = f"{witness} {'holds' if fork.has_member else 'knows of'} changes that the served metadata lacks"
     if not parted.changes:
         return f"the cluster's history has forked: {what}{_time(', the last at', fork.lineage.changed_at)}"
     return (
         f"the cluster's history has forked{_time(' at', parted.wall_ms)}: {what}. "
-        f"Done only on that side: {_own_changes(fork.lineage, served, parted.changes)}. "
-        f"Done only on the served side: {_own_changes(served, fork.lineage, parted.changes)}"
+        f"Done only there: {_own_changes(fork.lineage, served, parted.changes)}. "
+        f"Done only in the served metadata: {_own_changes(served, fork.lineage, parted.changes)}"
     )
 
 

@@ -42,9 +42,7 @@ def _drains(leader: Leader) -> dict[str, str]:
         left = planner.drains.left(number)
         if left is not None and left.chunks and leader.state(number) is NodeState.DRAINING:
             name = leader.services.roster.name(number)
-            found[name] = (
-                f"the drain of {name} is stuck, because no other server can take {left.chunks} chunks: {work.reason}"
-            )
+            found[name] = f"the drain of {name} is stuck, because the rest of its data has no place: {work.reason}"
     return found
 
 
@@ -52,8 +50,7 @@ def _links(leader: Leader) -> dict[str, str]:
     name, found = leader.services.roster.name, {}
     for source, target in leader.copies.links.reported(leader.services.seconds(), leader.liveness.heard_last):
         found[f"{name(source)} to {name(target)}"] = (
-            f"{name(source)} cannot reach {name(target)}, although both reach the leader: copies use other servers; "
-            "check the network between them"
+            f"{name(source)} cannot reach {name(target)}, although both are running, so copies use other servers"
         )
     return found
 
@@ -80,7 +77,7 @@ def _shortages(leader: Leader) -> dict[str, str]:
 
 def _strays(leader: Leader) -> dict[str, str]:
     return {
-        report.stray: f"{report.stray} serves another state of this cluster, and knows no disk of {report.host}"
+        report.stray: f"{report.stray} runs a separate copy of this cluster, without the disks of {report.host}"
         for report in _reports(leader)
         if report.stray
     }

@@ -26,8 +26,7 @@ def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
             if rate:
                 slow.add(node)
                 slow_links[there] = (
-                    f"{there} is slow: {here} reaches it with {rate * 8 / 1e6:.2g} Mbit/s, so uploads go on without it;"
-                    " check its link"
+                    f"{there} is slow: {here} reaches it with {rate * 8 / 1e6:.2g} Mbit/s, so uploads go on without it"
                 )
             else:
                 pair = " and ".join(sorted((here, there)))

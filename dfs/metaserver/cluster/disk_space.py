@@ -37,7 +37,7 @@ INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
 LEAST_SPARE = 8 * MIB  # more than a member writes between two looks
 
-READ_ONLY = "the disks that hold the metadata are full and their reserve is used up, so files can only be read"
+READ_ONLY = "the disks that hold the metadata are full, so files can only be read, and not even deleted"
 
 
 class DiskSpace:
@@ -117,7 +117,7 @@ class DiskSpace:
         self.is_tight = self.is_short or own < part * 5 // 4
         if self.is_short:
             self.ticker.rest(1)  # also on an idle cluster, because refused uploads wait for the space to return
-            sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
+            sentence = f"{self.node} is short of space: the disk of {self._folder} is nearly full"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
         else:
             self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)

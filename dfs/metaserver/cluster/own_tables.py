@@ -126,9 +126,9 @@ class OwnTables:
     def _tell(self, is_stalled: bool = False) -> None:
         node, folder = self._config.node, self._config.folder
         if is_stalled:
-            sentence = f"{node}: the tables in {folder} do not answer, so this server cannot lead. Check the disk"
+            sentence = f"{node} cannot lead, because the metadata in {folder} does not answer"
         else:
-            sentence = f"{node}: the tables in {folder} were damaged, and it replaces them by itself. Check the disk"
+            sentence = f"{node} has found that the metadata in {folder} was damaged, and replaces it by itself"
         self._alarms.replace(ProblemKind.METADATA_DAMAGED, {node: sentence} if is_stalled or self._has_aside else {})
 
     # ---- a call that does not return

@@ -124,7 +124,7 @@ class StoreGrowth:
 
     def _put_off(self, count: int, error: NotConverted) -> None:
         self._rest, node = RETRY_TICKS, self._config.node
-        sentence = f"{node}: its tables could not be moved out of semidbm, which needs memory for each file: {error}"
+        sentence = f"{node} cannot move its metadata out of the store semidbm, which needs RAM for each file: {error}"
         if count > OVERDUE * self._config.convert_above:
             self._alarms.set(ProblemKind.METADATA_STORE, node, sentence)
         else:

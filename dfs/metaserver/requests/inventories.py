@@ -169,9 +169,9 @@ class InventoryRequests:
             return
         name = self._services.roster.name(node)
         if turn.unknown:
-            sentence = (
-                f"{name} holds {turn.unknown} copies or shards that belong to no known file; they are kept"
-            )
+            sentence = f"{name} holds {turn.unknown} copies or shards that belong to no known file; they are kept"
+            if turn.unknown == 1:
+                sentence = f"{name} holds 1 copy or shard that belongs to no known file; it is kept"
             self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, sentence, server=node)
         else:
             self._services.alarms.clear(ProblemKind.UNKNOWN_REPLICAS, name)

@@ -78,9 +78,8 @@ class KeyRequests:
         """Record that the server ``name`` was refused with key version ``key``."""
         services = self._services
         if key not in self._keys.secrets and (name in services.members or services.roster.find(name) is not None):
-            advice = "holds a retired key: give it the key file that `dfs key retire` wrote, and restart it"
             name = name.partition("/")[0]
-            self._refusals.refused(ProblemKind.RETIRED_KEY, name, f"{name} {advice}")
+            self._refusals.refused(ProblemKind.RETIRED_KEY, name, f"{name} holds a retired key, so it is refused")
 
     async def _round(self) -> bool:
         self._refusals.expire()

@@ -115,13 +115,13 @@ class MetricsRequests:
         )
         alarms = {
             each.name: f"the gateway {each.name} has stopped without notice, so S3 and the console may be"
-            f" down at {each.url}; start it again and read its log"
+            f" down at {each.url}"
             for each in found
             if each.is_silent
         }
         self._services.alarms.replace(ProblemKind.GATEWAY, alarms)
         outages = {
-            outage.provider: f"nobody can sign in with {outage.provider} at the gateway {name}: {outage.reason}"
+            outage.provider: f"nobody can sign in with '{outage.provider}' at the gateway {name}: {outage.reason}"
             for name, (heard, report) in self._gateways.items()
             for outage in report.outages
             if now - heard < GATEWAY_SILENCE

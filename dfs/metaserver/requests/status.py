@@ -136,12 +136,12 @@ class StatusRequests:
     def _tell_unserved(self, raft: RaftStatus) -> None:
         """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
         now = {
-            each.name: f"{each.name} is behind, and sending it a snapshot keeps failing: {each.trouble}"
+            each.name: f"{each.name} is behind, and sending it the metadata keeps failing: {each.trouble}"
             for each in raft.progress
             if each.trouble
         }
         if raft.lacks_tables:
-            now[raft.node] = f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run"
+            now[raft.node] = f"{raft.node} has lost its metadata and needs a copy from the others"
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
     def _tell_unled(self, raft: RaftStatus) -> None:

@@ -211,7 +211,7 @@ class LifeTests(SynchronousTestCase):
         patched = self.patch(view, "_raft", lambda: evolve(status(), lacks_tables=True))
         cluster.world.run(2.0)
         (alarm,) = cluster.status(leader).alarms
-        self.assertIn("lost its tables", alarm)
+        self.assertIn("has lost its metadata", alarm)
         patched.restore()
         cluster.world.run(2.0)
         self.assertEqual(cluster.status(leader).alarms, ())
@@ -310,7 +310,7 @@ class LifeTests(SynchronousTestCase):
         self.fill(leader)
         cluster.world.run(16.0)
         (alarm,) = cluster.status(leader).alarms
-        self.assertIn("the disk of /data is full, and little is left for metadata", alarm)
+        self.assertIn("is short of space: the disk of /data is nearly full", alarm)
         file = cluster.store("a")
         self.fill(other)
         cluster.world.run(16.0)

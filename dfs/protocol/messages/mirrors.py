@@ -97,7 +97,8 @@ def waiting(name: str) -> PreconditionFailed:
     """What is said of a mirror whose ``doubted`` is RESTORED."""
     return PreconditionFailed(
         f"the mirror {name} waits, because the metadata was recovered or put back and its target may have newer files",
-        hint=f"fetch what you miss from the target, then run `dfs mirror confirm {name}`",
+        hint="fetch what you miss from the target with `dfs mirror restore`, "
+        f"then run `dfs mirror confirm {name}`, after which the mirror overwrites the target's files that differ",
     )
 
 

@@ -171,6 +171,8 @@ async def hanging_leader(env: Environment) -> None:
     await env.until(lambda: env.cluster.leader() not in (None, leader), 10.0, "another member leads")
     await env.put("meanwhile")
     leader.host.disk.recover()
+    await env.sleep(5.0)
+    check(not (await _status(env))["alarms"], "the alarm stays")
 
 
 async def member_without_folder(env: Environment) -> None:

@@ -105,7 +105,7 @@ async def no_room_for_a_snapshot(env: Environment) -> None:
     await env.sleep(30.0)
     await env.put("meanwhile")
     found = await alarms(env)
-    check(any(away.name in alarm and "snapshot" in alarm for alarm in found), f"the alarms are {found}")
+    check(any(away.name in alarm and "keeps failing" in alarm for alarm in found), f"the alarms are {found}")
     away.host.disk.recover(full)
     await env.until(partial(has_caught_up, away, leader.program), 90.0, "the follower has caught up")
     await env.sleep(2.0)
@@ -218,7 +218,7 @@ async def a_member_differs(env: Environment) -> None:
     await env.sleep(interval + 1.0)
     (alarm,) = await alarms(env)
     others = " and ".join(sorted(set(env.cluster.meta) - {victim.name}))
-    check(f"the tables of {victim.name} differ from those of {others} at entry " in alarm, f"the alarm says: {alarm}")
+    check(f"{victim.name} has other metadata than {others} at log entry " in alarm, f"the alarm says: {alarm}")
 
 
 async def alarms(env: Environment) -> tuple[str, ...]:

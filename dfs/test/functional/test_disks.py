@@ -92,7 +92,7 @@ class DiskTests(RealClusterCase):
         self.assert_same("small/3", path)
 
     def is_member_short(self) -> bool:
-        return any("little is left for metadata" in alarm for alarm in self.document("status")["alarms"])
+        return any("is short of space" in alarm for alarm in self.document("status")["alarms"])
 
     def applied(self) -> set[int | None]:
         """Where the metadata nodes are."""

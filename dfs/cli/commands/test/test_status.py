@@ -69,7 +69,7 @@ class TextTests(SynchronousTestCase):
         """A trash that ends early for that reason is told, but not counted, and the cure is given once."""
         trash = TrashState(threat=TrashCause.DISKS, cut=TrashCut(TrashCause.DISKS, 3, 1))
         shown = show(judge(served(*["full"] * 4, trash=trash)), BLANK)
-        self.assertRegex(shown, "(?s)\n1 problem needs you.*PROBLEM The trash ends early")
+        self.assertRegex(shown, "(?s)\n1 problem needs you.*PROBLEM The trash erases files early")
         self.assertEqual(shown.count("Add a disk."), 1)
 
     def test_first_five_lines(self) -> None:
@@ -81,7 +81,7 @@ class TextTests(SynchronousTestCase):
         for states, more, happened, files, todo in (
             (["failed"], {}, "/mnt/1 on nasa has failed", "No file is lost", "mount an empty disk at /mnt/1"),
             (["dead"], {"chunks": 5}, "/mnt/1 on nasa is missing", "No file is lost", "Check its cable"),
-            (["read-only"], {}, "takes no more writes", "No file is lost", "dfs --dir d whatif --lose nasa-1"),
+            (["read-only"], {}, "takes no more writes", "No file is lost", "dfs --dir d whatif --lose /mnt/1"),
             (["dead", "dead"], machine, "nasa does not answer", "No file is lost", "`dfs serve` runs there"),
             (["full"] * 4, {}, "The disks are full", "All files can be read", "Add a disk"),
             (["dead"], lost, "cannot be read", "Too few of their copies", "dfs --dir d fsck"),

@@ -308,8 +308,8 @@ class RoomTests(SynchronousTestCase):
         for remedy, said in (
             (Remedy.EMPTY_TRASH, "the files in the trash"),
             (Remedy.END_UPLOADS, "all files in the trash and the unfinished uploads"),
-            (Remedy.DROP_HISTORY, "the deleted files, the snapshots"),
-            (Remedy.DROP_VERSIONS, "the deleted files, the older versions, the snapshots"),
+            (Remedy.DROP_HISTORY, "its deleted files, snapshots"),
+            (Remedy.DROP_VERSIONS, "its deleted files, older versions, snapshots"),
         ):
             (problem,) = judge(served(*["full"] * 4, space=SpaceUse(remedy=remedy, place="p/"))).problems
             self.assertIn(said, problem.advice[-1].text)
@@ -449,10 +449,31 @@ class ProblemTests(SynchronousTestCase):
         """The served state is the leader's, since another voter may be the other side.  The look has its own port."""
         given = served(hosts="abc", leader="nasb-2.m1", alarms=alarms((ProblemKind.FORKED, "a:/mnt/1/aside")))
         self.assertEqual(commands(given)[:3], [
+            "dfs serve --read-only --from /mnt/1/aside --gateway 127.0.0.1:0 --https off /mnt/1",
             "dfs serve --recover --from /mnt/2/metadata /mnt/2",
             "dfs serve --recover --from /mnt/1/aside /mnt/1",
-            "dfs serve --read-only --from /mnt/1/aside --gateway 127.0.0.1:0 --https off /mnt/1",
         ])  # fmt: skip
+
+    def test_every_alarm_has_advice(self):
+        """An alarm states a fact, so each kind needs a step."""
+        subjects = {"metadata-space": "nasa-1.m1", "metadata-set-aside": "a:/mnt/1/aside"}
+        found_by_clients = ("no-leader", "machine", "disk", "member", "unreadable", "healing", "conversion", "full")
+        found_by_clients += ("too-few-disks", "trash", "metadata-backup", "too-old", "read-only")
+        of_other_releases = ("metadata-outdated", "outdated-folder", "other")
+        for kind in set(ProblemKind) - {*found_by_clients, *of_other_releases}:
+            (problem,) = judge(served(alarms=alarms((kind, subjects.get(kind, "nasa-1"))))).problems
+            self.assertTrue(problem.advice, kind)
+
+    def test_network_advice(self):
+        """It names the machines and the address, which the alarm's subject does not."""
+        for kind, subject, words in (
+            ("broken-link", "nasa-1 to nasb-2", "let nasa connect to b:2."),
+            ("mtu", "nasa-1 and nasb-2", "On nasa, run `ping -M do -s 1472 b`"),
+            ("slow-link", "nasb-2", "the network link of nasb:"),
+        ):
+            (problem,) = judge(served(hosts="abcd", files=[COPIES], alarms=alarms((kind, subject)))).problems
+            self.assertIn(words, problem.advice[0].text)
+            self.assertIn("No file is lost.", problem.effect)
 
     def test_hardware(self):
         """The notice of a dead disk says where it is mounted and what is printed on it."""
@@ -653,7 +674,7 @@ class AdviceTests(SynchronousTestCase):
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
-        self.assertEqual(commands(given), ["dfs whatif --lose nasa-1"])
+        self.assertEqual(commands(given), ["dfs whatif --lose /mnt/1"])
         self.assertNotIn("empty disk", judge(given).problems[0].sentence)
 
     def test_end_of_a_read_only_disk(self):

@@ -223,8 +223,8 @@ class HealthTests(BrowserCase):
         self.assertNotIn("free space for about", self.dfs("status"))
         self.told("began", "Uploads are refused")
         self.dfs("rm", "photos/large")
-        self.told("began", "The trash ends early")
+        self.told("began", "The trash erases files early")
         for disk in disks:
             os.remove(os.path.join(disk, "first"))
         self.until(lambda: [each["kind"] for each in self.health()["problems"]] == ["trash"], "room")
-        self.assertIn("has ended early", self.health()["problems"][0]["summary"])
+        self.assertIn("could not keep its files", self.health()["problems"][0]["summary"])

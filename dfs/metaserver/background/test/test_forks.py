@@ -48,7 +48,7 @@ class DifferenceTests(SynchronousTestCase):
         """What each side is said to have done: the other one, and the served one."""
         fork = Fork(lineage or self.other.machine.lineage, "nas:/old", has_member=True)
         told = sentence(self.served.machine.lineage, fork)
-        return re.search(r"that side: (.*)\. Done only on the served side: (.*)", told).groups()
+        return re.search(r"only there: (.*)\. Done only in the served metadata: (.*)", told).groups()
 
     def test_kinds(self):
         """Each side tells what its changes did, also one that went on in the shared run.  A refusal did nothing."""

@@ -66,7 +66,7 @@ class CompareTests(SynchronousTestCase):
         assert difference is not None
         self.assertEqual((difference.index, difference.odd, difference.others), (2, ("a",), ("b", "c")))
         self.assertEqual(compared, ("a", "b", "c"))
-        self.assertIn("the tables of a differ from those of b and c at entry 2", difference.sentence())
+        self.assertIn("a has other metadata than b and c at log entry 2", difference.sentence())
 
     def test_nobody_knows(self) -> None:
         """Of two that differ both are named."""
@@ -115,12 +115,12 @@ class AlarmTests(SynchronousTestCase):
         cluster.world.run_until(lambda: cluster.status(leader).alarms, 30.0)
         (alarm,) = cluster.status(leader).alarms
         others = " and ".join(meta.name for meta in cluster.metas if meta is not victim)
-        self.assertIn(f"the tables of {victim.name} differ from those of {others} at entry ", alarm)
+        self.assertIn(f"{victim.name} has other metadata than {others} at log entry ", alarm)
         self.assertEqual(lines, [alarm])
         leader.host.kill()
         new = cluster.leader(others=(leader,))
         cluster.world.run_until(lambda: cluster.status(new).alarms, 30.0)
-        self.assertIn(f"the tables of {victim.name}", cluster.status(new).alarms[0])
+        self.assertIn(f"the metadata of {victim.name}", cluster.status(new).alarms[0])
 
     def quicken(self) -> None:
         """A checkpoint at every fourth entry."""

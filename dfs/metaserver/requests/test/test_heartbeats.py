@@ -273,7 +273,7 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run_until(_page(cluster, chunk.name, chunk.number, chunk.held))
         self.assertEqual(chunk.taken[-1].unknown, 1)
         cluster.world.run(3.0)
-        self.assertRegex(" ".join(cluster.status().alarms), "belong to no known file; they are kept$")
+        self.assertRegex(" ".join(cluster.status().alarms), "belongs to no known file; it is kept$")
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
 
     def test_later_position_stops_deletion(self) -> None:
@@ -289,7 +289,8 @@ class HealthTests(SynchronousTestCase):
         cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo)
         cluster.world.run(10.0)
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
-        self.assertIn(f"{chunk.name} knows of changes that the served state lacks", " ".join(cluster.status().alarms))
+        alarms = " ".join(cluster.status().alarms)
+        self.assertIn(f"{chunk.name} knows of changes that the served metadata lacks", alarms)
         cluster.done(m.EndForks(cluster.done(m.GetLineage(), m.LineageReport).open_forks), m.Done)
         cluster.world.run(10.0)
         self.assertEqual((len(self.jobs(cluster, m.JobKind.DELETE)) > 0, cluster.status().alarms), (True, ()))

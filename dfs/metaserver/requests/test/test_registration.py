@@ -45,6 +45,15 @@ class RegistrationTests(SynchronousTestCase):
         self.assertIn(original.address, {server.address for server in status.chunk_servers})
         self.assertIn("was also started at", " ".join(status.alarms))
 
+        # The advice: stop the clone, then restart the copy that the cluster uses.
+        clone.stop()
+        original.stop()
+        original.host.restart()
+        original.boot = b"its next process"
+        original.start()
+        cluster.world.run(8.0)
+        self.assertEqual(cluster.status().alarms, ())
+
     def test_a_node_that_moved_is_let_in(self) -> None:
         """A folder that moved to another host for good is the same node, once the former process is silent."""
         cluster = self.cluster(2)

@@ -9,6 +9,7 @@ takes what their owners read and their servers raise.  Made-up clusters add the 
 from __future__ import annotations
 
 import os
+import re
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -22,12 +23,17 @@ from twisted.trial.runner import TestLoader
 
 from dfs.cli.commands.status import problem_lines
 from dfs.client.health import Problem
+from dfs.client.health.facts import Facts
 from dfs.client.health.judge import judge, unreachable
 from dfs.client.health.outages import problem_of
-from dfs.client.health.test.clusters import COPIES, ONE, SHARDS, TWO, facts, served
+from dfs.client.health.test.clusters import COPIES, ONE, SHARDS, TWO, served
+from dfs.client.health.verdict import STILL_STORED
+from dfs.disk.file_systems import MERGERFS, Mount, risk_of
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.protocol import messages as m
+from dfs.serve import labels, unsafe_folders
 from dfs.serve.folder_trouble import Cause, Trouble
+from dfs.serve.mounts import FileSystem
 from dfs.simulation.serve.test import test_advice
 
 GIB = 1 << 30
@@ -37,7 +43,60 @@ PLACES = {
     m.OutageCause.METADATA_LEFT_OUT: "/mnt/ssd",
     m.OutageCause.NO_DISK: "/mnt/disk1",
 }
-DETAILS = {Cause.TRANSIENT: "/data", Cause.SAME_DEVICE: "/mnt/1", Cause.CLONE: "/mnt/1", Cause.IN_POOLED_DISK: "/pool"}
+
+def file_system(mount: str, kind: str, *branches: str) -> FileSystem:
+    return FileSystem(mount, kind, kind=kind, risk=risk_of(Mount(mount, kind=kind)), branches=branches)
+
+
+DETAILS = {
+    Cause.TRANSIENT: "/data",
+    Cause.SAME_DEVICE: "/mnt/1",
+    Cause.CLONE: "/mnt/1",
+    Cause.IN_POOLED_DISK: "/pool/5",
+    Cause.UNSAFE: unsafe_folders.message("/mnt/5", file_system("/mnt/5", "exfat"), is_in_use=False),
+}
+HOSTS = {host: f"192.168.1.{number}" for number, host in enumerate("abcd", 11)}
+TEST_VALUES = {
+    "0 minutes": "5 minutes",
+    "0.0 million": "9.5 million",
+    "about 21 B, and dfs has 1 B": "about 190.3 MiB, and dfs has 200.0 MiB",
+    "gateway vm:1": "gateway 192.168.1.11:9000",
+    "gateway gateway:9000": "gateway 192.168.1.11:9000",
+    "with 'id'": "with 'keycloak'",
+    "10.0.0.5:7000": "192.168.1.11:7101",
+}
+"""What the tests have scaled down or named briefly, and what an owner would read in its place."""
+
+INTRODUCTION = """# Every problem, as `dfs status` shows it
+
+nas and nasa to nasd are the names of machines.  Besides its problems, `dfs status` always says how the files stand.
+While nothing is served, that is: "{}"
+"""
+
+
+def four_machines(*alarms: m.Alarm, **more: Any) -> Facts:
+    """A cluster of `dfs serve` with one disk on each machine, and with addresses as an owner has them."""
+    given = served(hosts="abcd", files=[COPIES], alarms=alarms, leader="nasa-1.m1", **more)
+    disks = tuple(evolve(each, address=f"{HOSTS[each.host]}:7101") for each in given.layout.disks)
+    members = tuple(evolve(each, address=f"{HOSTS[each.host]}:7001") for each in given.layout.members)
+    return evolve(given, layout=evolve(given.layout, disks=disks, members=members))
+
+
+def as_served(alarm: m.Alarm) -> m.Alarm:
+    """An alarm of a test's cluster, with the names that the servers of :func:`four_machines` have."""
+
+    def rename(found: re.Match[str]) -> str:
+        number = int(found[2])
+        return f"nas{'abcd'[number - 1]}-{number}{'.m1' if found[1] == 'meta' else ''}"
+
+    subject, sentence = (re.sub(r"(chunk|meta)-(\d)", rename, text) for text in (alarm.subject, alarm.sentence))
+    subject, sentence = (re.sub(r"\.m\d", ".m1", text) for text in (subject, sentence))
+    if member := re.match(r"nas.-(\d)\.m1", subject):
+        sentence = re.sub(r"/data\b(?!\.)|/drive/metadata", f"/mnt/{member[1]}/metadata", sentence)
+    if alarm.kind == m.ProblemKind.SPLIT_BRAIN:
+        sentence = re.sub(r"[\d.]+$", HOSTS["a"], sentence.replace(subject, HOSTS["d"]))
+        subject = HOSTS["d"]
+    return evolve(alarm, subject=subject, sentence=sentence)
 
 
 def from_tests() -> list[Problem]:
@@ -54,7 +113,7 @@ def from_tests() -> list[Problem]:
         raised.setdefault(kind, m.Alarm(kind.value, subject, sentence))
         set_alarm(alarms, kind, subject, sentence, *more, **named)
 
-    others = test_advice.ELSEWHERE | test_advice.ONLY_RAISED
+    others = test_advice.ELSEWHERE
     kinds = [kind for kind, name in others.items() if isinstance(kind, m.ProblemKind) and ".functional." not in name]
     names = dict.fromkeys([test_advice.__name__, *(others[kind] for kind in kinds)])
     result = TestResult()
@@ -64,8 +123,12 @@ def from_tests() -> list[Problem]:
         sys.__stderr__.write(f"the page may lack a problem, because {test.id()} fails: {failure}\n")
 
     for alarm in (raised[kind] for kind in kinds if kind in raised):
-        is_by_hand = alarm.subject.startswith(("meta-", "chunk-"))
-        found += judge((facts if is_by_hand else served)(alarms=(alarm,))).problems
+        alarm = as_served(alarm)
+        has_stopped = alarm.kind in (m.ProblemKind.MEMBER, m.ProblemKind.TOO_OLD)
+        silent = [number for number, host in enumerate("abc") if has_stopped and alarm.subject.startswith(f"nas{host}")]
+        if alarm.kind == m.ProblemKind.TOO_OLD:
+            alarm = evolve(alarm, subject="nasb-2.m1")
+        found += judge(four_machines(alarm, silent=silent)).problems
     return found
 
 
@@ -89,11 +152,13 @@ def variants() -> Iterator[Problem]:
         served(*["full"] * 4, space=evolve(versions, frees=600 * GIB)),
         served(trash=m.TrashState(cut=cut)),
         served(trash=m.TrashState(60_000, 50_000, m.TrashCause.SETTING)),
-        served(alarms=(m.Alarm("read-only", "", "the disks are served read-only, in their state of 2026-03-01"),)),
-        facts(silent=[0], files=[COPIES]),
+        four_machines(silent=[1]),
     ]
-    for cause in set(Cause) - {Cause.UNUSABLE, Cause.UNSAFE, Cause.MISSING, Cause.UNMOUNTED}:
-        message = Trouble(cause, DETAILS.get(cause, "")).message("/mnt/5")
+    pool = file_system("/mnt/1", MERGERFS, "/mnt/a", "/mnt/b")
+    unsafe = f"/mnt/1 {unsafe_folders.message('/mnt/1', pool, is_in_use=True)}"
+    clusters.append(served(alarms=(m.Alarm("unsafe-folder", "a:/mnt/1", unsafe),)))
+    for cause in set(Cause) - {Cause.UNUSABLE}:
+        message = labels._why_unused("/mnt/5", Trouble(cause, DETAILS.get(cause, "")), is_kept=False)
         clusters.append(served(alarms=(m.Alarm("unused-folder", "a:/mnt/5", message),)))
     for cluster in clusters:
         yield from judge(cluster).problems
@@ -105,11 +170,14 @@ def main() -> None:
         with redirect_stdout(nowhere), redirect_stderr(nowhere):
             problems = [*from_tests(), *outages(), *variants()]
 
-    sys.stdout.write("# Every problem, as `dfs status` shows it\n\nnas, nasa and nasb are the names of machines.\n")
+    sys.stdout.write(INTRODUCTION.format(STILL_STORED))
     blocks = sorted({(problem.kind.value, "\n".join(problem_lines(problem))) for problem in problems})
     for number, (_, block) in enumerate(blocks, 1):
+        for value, usual in TEST_VALUES.items():
+            block = block.replace(value, usual)
         sys.stdout.write(f"\n## {number}\n\n```\n{block}\n```\n")
-    if missing := set(m.ProblemKind) - {problem.kind for problem in problems} - test_advice.NEVER_RAISED:
+    shown = {problem.kind for problem in problems} | {m.ProblemKind.MEMBER}  # under `dfs serve` it is one of its disk
+    if missing := set(m.ProblemKind) - shown - test_advice.NEVER_RAISED:
         sys.stdout.write(f"\nNot shown: {', '.join(sorted(missing))}.\n")
 
 

@@ -7,6 +7,7 @@ import io
 import re
 import shlex
 import sys
+from functools import partial
 from itertools import combinations
 
 from attrs import evolve
@@ -19,18 +20,22 @@ from dfs.cli.parse import parse
 from dfs.client.health import Advice, problems
 from dfs.client.health.outages import problem_of
 from dfs.disk.marks import marks_of
+from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver import server as meta_server
-from dfs.metaserver.tables import backups
+from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.tables import backups, schema
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.local_cluster import METADATA
-from dfs.serve import index_memory
+from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA
+from dfs.serve import index_memory, lost_tables
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.outage_report import STUCK_AFTER
+from dfs.serve.record import Recovery
+from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.serve.drives import CAPACITY
 from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.launcher import DEAD_AFTER
@@ -193,6 +198,25 @@ class OutageTests(AdviceCase):
         self.assertTrue(self.shown(Cause.FAILOVER, "Wait").advice[0].is_wait)
         self.assert_ends()
 
+    @ends(Cause.INTERRUPTED_RECOVERY, Cause.REPLACING_TABLES)
+    def test_unfinished_repairs(self):
+        """The command finishes a recovery that 0.4.0 has begun.  Damaged tables are replaced without the owner."""
+        nas = self.machine(1)
+        (disk,) = nas.state.disks
+        disk.record = evolve(disk.record, recovery=Recovery(nas.state.config.epoch + 1, None))
+        self.do(nas.state.saved())
+        self.boot(nas, ONE)
+        self.type(self.shown(Cause.INTERRUPTED_RECOVERY, "To finish the recovery").advice[-1])
+        self.assert_ends()
+
+        self.patch(lost_tables, "ANSWER_TIMEOUT", 2 * STUCK_AFTER)  # or the repair ends before it is reported
+        files = self.damaged_behind_a_backup(nas, ONE)
+        nas.start()
+        self.wait(5.0)
+        self.assertTrue(self.shown(Cause.REPLACING_TABLES, "loses no change").advice[0].is_wait)
+        self.assert_ends()
+        self.assertEqual(self.ask(self.owner.read_all), files)
+
     @ends(Cause.NO_ELECTION)
     def test_firewall(self):
         """The members cannot reach each other, until the firewall is opened."""
@@ -299,6 +323,21 @@ class DiskTests(AdviceCase):
         nas.drives[ONE].files.volume.foreign = 0
         self.assert_ends()
 
+    @ends(Kind.EXPOSED_FOLDER)
+    def test_folder_in_minio(self):
+        """The folder gets the path that the `mv` of the message gives it, and is served there."""
+        nas = self.machine(1)
+        find = nas.system.find
+        self.patch(nas.system, "find", lambda path: evolve(find(path), minio_drive="/mnt" if path == ONE else ""))
+        nas.start()
+        self.wait(5.0)
+        source, target = re.search(r"`mv -T (\S+) (\S+)`", self.shown(Kind.EXPOSED_FOLDER).summary).groups()
+        self.assertEqual((source, target), (ONE, f"/mnt/{BESIDE_MINIO}"))
+        nas.kill()
+        nas.drives[target] = nas.detach(source)
+        self.boot(nas, target)
+        self.assert_ends()
+
     @ends(Kind.MACHINE)
     def test_machine(self):
         """It is switched on again."""
@@ -319,14 +358,14 @@ class ForkTests(AdviceCase):
             self.recover(nas)
             self.store()
         self.boot(nas, ONE, TWO)
-        keep, other, _ = self.shown(Kind.FORKED, "--read-only").advice
+        _, keep, other = self.shown(Kind.FORKED, "--read-only").advice
         folder = parse(other.commands[0][1:]).base
         self.assertIn("not chosen", self.assertRaises(CommandFailed, self.do, nas.service.discard(folder)).message)
         self.assertRaises(CommandFailed, self.do, nas.service.discard(f"{ONE}/{METADATA}"))
         self.type(keep)
         self.assert_ends()
 
-        self.type(self.shown(Kind.METADATA_SET_ASIDE, folder).advice[0])
+        self.type(self.shown(Kind.METADATA_SET_ASIDE, folder).advice[-1])
         self.assert_ends()
         self.assertEqual((self.kept(nas), len(self.names())), ([], 3))
 
@@ -338,7 +377,7 @@ class ForkTests(AdviceCase):
         self.wait(SETTLED)
         self.boot(nas, THREE)
         self.recover(nas)
-        command = re.search("`(.*?)`", self.shown(Kind.MIRROR).summary)[1]
+        command = re.search("then run `(.*?)`", self.shown(Kind.MIRROR).summary)[1]
         self.assertEqual(self.type(Advice("", commands=(tuple(command.split()),))), 0)
         self.assert_ends()
 
@@ -353,6 +392,39 @@ class MachineTests(AdviceCase):
         self.machine(1)
         self.assertEqual(self.type(self.shown(Kind.METADATA_BACKUP).advice[0]), 0)
         self.assert_ends()
+
+    @ends(Kind.METADATA_DIFFERS)
+    def test_metadata_differs(self):
+        """The command in the message removes the odd server, and `dfs serve` makes a new one."""
+        nas = self.machine(3)
+        odd = nas.launcher.members()[-1]
+        store = store_of(odd)
+        key, value = next(scan_all(store, schema.NODES.key(1)))
+        node = schema.NODES.codec.decode(value)
+        batch = Batch()
+        batch.put(key, schema.NODES.codec.encode(evolve(node, bytes=node.bytes + 1)))
+        store.apply(batch)
+        self.store()
+
+        command = re.search("run `(.*?)`", self.shown(Kind.METADATA_DIFFERS).summary)[1]
+        self.assertIn(odd.config.node, command)
+        self.assertEqual(self.type(Advice("", commands=(tuple(command.split()),))), 0)
+        self.assert_ends()
+        health = self.look(lambda health: sum(member.is_voter for member in health.layout.members) == 3)
+        self.assertNotIn(odd.config.node, [member.name for member in health.layout.members])
+
+    @ends(Kind.READ_ONLY)
+    def test_read_only(self):
+        """The usual start takes uploads again.  The simulator sets the members' flag, as `--read-only` does."""
+        nas = self.machine(1)
+        image = self.owner.take_image()  # the real command works on a copy
+        nas.launcher.member_config = partial(MetaConfig, is_read_only=True)
+        self.boot(nas, ONE)
+        self.shown(Kind.READ_ONLY, "with your usual command")
+        nas.launcher.member_config = MetaConfig
+        self.put_back(image, nas, ONE)
+        self.assert_ends()
+        self.store()
 
     @ends(Kind.MEMORY, Kind.CLOCK)
     def test_memory_and_clock(self):
@@ -378,7 +450,7 @@ class MachineTests(AdviceCase):
         self.machine(1)
         report = m.ReportGateway("nas:9000", "http://nas:9000", m.Metrics(0, 0, 0, 0, 0, (), (), None))
         self.ask(lambda client: client.monitor.report(report))
-        self.shown(Kind.GATEWAY, "start it again")
+        self.shown(Kind.GATEWAY, "Start the gateway again")
         self.ask(lambda client: client.monitor.report(evolve(report, unknown_proxies=("10.5.0.1",))))
         self.assert_ends()
 
@@ -403,7 +475,7 @@ ELSEWHERE = {
     Kind.TOO_OLD: f"{_SERVE}.test_peers.PeerTests.test_too_old",
     Kind.SPLIT_BRAIN: f"{_SERVE}.test_forks.PutBackTests.test_machine_from_before_the_join",
     Kind.UNKNOWN_REPLICAS: f"{_SERVE}.test_returning_disks.ReturningDiskTests.test_unknown_replicas",
-    Kind.TRASH: "dfs.cli.test.test_trash.LimitTests.test_told_before_and_after",
+    Kind.TRASH: "dfs.cli.test.test_trash.LimitTests.test_limit_is_raised",
     Kind.METADATA_SPACE: f"{_SCENARIOS}.S21.test_another_program_never_stops_writing",
     Kind.METADATA_FOLDER: f"{_LIFE}.test_a_wiped_member_is_not_listened_to",
     Kind.METADATA_BEHIND: f"{_SCENARIOS}.S33.test_no_room_for_a_snapshot",
@@ -419,30 +491,23 @@ ELSEWHERE = {
     Kind.UPLOADS_WAIT: f"{_GATEWAY}.test_memory.NoSpoolTests.test_status_says_why",
     Kind.EVENTS_LATE: f"{_GATEWAY}.test_events.SendingTests.test_refused_event",
     Kind.PROVIDER: f"{_GATEWAY}.test_sso.WebIdentityTests.test_outage",
+    Kind.CLONE: "dfs.metaserver.requests.test.test_registration.RegistrationTests.test_a_clone_is_refused",
+    Kind.SLOW_LINK: f"{_SCENARIOS}.S23.test_one_of_four_drips",
+    Kind.HALF_MOVED: "dfs.client.sync.importing.test.test_move.MoveTests.test_kills",
+    Kind.EVENTS_LOST: f"{_GATEWAY}.test_events.SendingTests.test_lost_position",
+    Kind.METADATA_DISK: f"{_SCENARIOS}.S49.test_the_leaders_disk_hangs",
 }
 """The test in another module that applies the remedy, and sees the cluster well again."""
 
 NEVER_RAISED = {Kind.METADATA_OUTDATED, Kind.OUTDATED_FOLDER, Kind.OTHER}
 """Only other releases raise these."""
 
-ONLY_RAISED = {
-    Kind.METADATA_DIFFERS: f"{_SCENARIOS}.S38.test_a_member_differs",
-    Kind.CLONE: "dfs.metaserver.requests.test.test_registration.RegistrationTests.test_a_clone_is_refused",
-    Kind.SLOW_LINK: f"{_SCENARIOS}.S23.test_one_of_four_drips",
-    Kind.EXPOSED_FOLDER: "dfs.metaserver.requests.test.test_safety.LabelTests.test_exposed_folder",
-    Kind.HALF_MOVED: "dfs.client.sync.importing.test.test_move.MoveTests.test_half_moved_is_private",
-    Kind.EVENTS_LOST: f"{_GATEWAY}.test_events.SendingTests.test_lost_position",
-}
-"""The test that raises it, where none sees it end yet.  This table may only shrink, and so may the next."""
-
-UNTESTED = {Kind.METADATA_DISK, Kind.READ_ONLY, Cause.INTERRUPTED_RECOVERY, Cause.REPLACING_TABLES}
-
 
 class TableTests(SynchronousTestCase):
     def test_every_problem_has_a_test(self):
         """A new kind of problem, or cause of an outage, needs a test that sees it end."""
         troubles = [*(kind for kind in Kind if kind is not Kind.NO_LEADER), *Cause]
-        listed = [*TYPED, *ELSEWHERE, *NEVER_RAISED, *ONLY_RAISED, *UNTESTED]
+        listed = [*TYPED, *ELSEWHERE, *NEVER_RAISED]
         self.assertEqual(sorted(map(repr, listed)), sorted(map(repr, troubles)))
-        for name in (ELSEWHERE | ONLY_RAISED).values():
+        for name in ELSEWHERE.values():
             self.assertTrue(callable(namedAny(name)), name)

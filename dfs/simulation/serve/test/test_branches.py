@@ -37,10 +37,14 @@ class BranchCase(ForkCase):
     def forks_at(self, machine):
         return [each for each in self.do(self.owner.health(machine)).problems if each.kind is ProblemKind.FORKED]
 
-    def type_advice(self, machine, step, on):
-        """Type the command of this step of the fork's advice, as the machine's status prints it."""
+    def choices_at(self, machine):
+        """The steps of the fork's advice that choose a side."""
         (fork,) = self.forks_at(machine)
-        (command,) = fork.advice[step].commands
+        return [step for step in fork.advice if step.commands and "--recover" in step.commands[0]]
+
+    def type_advice(self, machine, step, on):
+        """Type the command of this choice, as the machine's status prints it."""
+        (command,) = self.choices_at(machine)[step].commands
         self.do(self.owner.recover(on, command[command.index("--from") + 1]))
         self.wait()
 
@@ -71,7 +75,7 @@ class RecoveredElsewhereTests(BranchCase):
         self.assertEqual([self.names_at(each)[0] for each in (*self.old, self.third)], [self.name] * 2 + ["files/00"])
         self.assertEqual([len(self.forks_at(each)) for each in (self.old[0], self.third)], [1, 1])
 
-        leading = next(each for each in self.old if f"on {each.name}" in self.forks_at(each)[0].advice[0].text)
+        leading = next(each for each in self.old if f"on {each.name}" in self.choices_at(each)[0].text)
         self.type_advice(self.old[0], 0, on=leading)
         self.assert_one_branch([*self.old, self.third])
         self.assertEqual(self.names_at(self.third)[0], self.name)
@@ -156,7 +160,7 @@ class StandInTests(BranchCase):
             self.wait(SEARCH_INTERVAL + DEAD_AFTER)
         self.assertEqual([self.names_at(each)[0] for each in (nas, attic, spare)], [name, name, "files/00"])
         self.assertEqual([len(self.forks_at(each)) for each in (attic, spare)], [1, 1])
-        self.assertEqual(self.forks_at(attic)[0].advice[1].commands[0][-2:], (f"{ONE}/metadata", ONE))
+        self.assertEqual(self.choices_at(attic)[1].commands[0][-2:], (f"{ONE}/metadata", ONE))
 
         for each in nas, attic, spare:
             each.start()

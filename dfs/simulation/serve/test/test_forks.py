@@ -80,7 +80,7 @@ class PutBackTests(ForkCase):
         (problem,) = self.do(self.owner.health()).problems
         self.assertIn(f"/mnt/3/{SET_ASIDE} on nasa holds changes", problem.effect)
         self.assertIn("forked at 2023-11-14", problem.summary)
-        self.assertRegex(problem.effect, r"that side: .*, until .* served side: 1 file stored, until")
+        self.assertRegex(problem.effect, r"only there: .*, until .* served metadata: 1 file stored, until")
         self.assertEqual(self.names(), ["files/00", "files/02"])
         self.finish()
         self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
@@ -241,7 +241,7 @@ class PutBackTests(ForkCase):
             for each in starting:
                 each.start()
             self.wait()
-        self.assertIn("To go on from the other state", "".join(step.text for step in self.forks()[0].advice))
+        self.assertIn("To go on from the other metadata", "".join(step.text for step in self.forks()[0].advice))
         self.do(self.owner.choose(True))
         self.wait()
         self.assertEqual((self.names()[0], self.forks()), (name, []))
@@ -579,7 +579,7 @@ class CopyTests(ForkCase):
         nas = self.with_copy()
         self.boot(nas, TWO, ONE, is_reinstalled=True)
         self.assertEqual((self.names(), self.forks()), ([f"files/00{RENAMED}"], []))
-        self.assertIn("/mnt/2 holds the same disk as /mnt/1 and is not used", nas.told)
+        self.assertIn("/mnt/2 is a clone or a second mount of /mnt/1 and is not used", nas.told)
 
     def test_original_is_mounted_late(self):
         """The copy waits, and then makes way (S86)."""
@@ -601,7 +601,7 @@ class CopyTests(ForkCase):
         nas.drives[nas.plug()].put_back(after)
         self.boot(nas, ONE, TWO, THREE)
         (problem,) = self.do(self.owner.health()).problems
-        self.assertRegex(problem.sentence, "^/mnt/3 holds the same disk .* may hold the only copy of some files")
+        self.assertRegex(problem.sentence, "^/mnt/3 is a clone .* may hold the only copy of some files")
 
     def test_recovery_of_a_copy(self):
         """The machine's memory of it says nothing about the original.  Beside it, the copy is a fork (S86)."""
@@ -617,12 +617,12 @@ class CopyTests(ForkCase):
         nas.drives = drives
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
-        self.assertIn("files that only that state has are not added", self.forks()[0].sentence)
+        self.assertIn("files that only the clone has are not added", self.forks()[0].message)
         self.do(self.owner.choose(other_side=True))
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), self.forks()), (["files/00", "files/01"], []))
         (unused,) = self.do(self.owner.problems(ProblemKind.UNUSED_FOLDER))
-        self.assertRegex(unused.sentence, "^/mnt/1 holds the same disk .* may hold the only copy of some files")
+        self.assertRegex(unused.sentence, "^/mnt/1 is a clone .* may hold the only copy of some files")
 
 
 class BaseTests(ForkCase):

@@ -182,6 +182,7 @@ class LostTablesTests(ServeCase):
         self.assertFalse(files.exists(f"{FOLDER}.restoring"))
         self.recover(nas)
         self.assertEqual(self.told("restored from its backup"), 1)
+        self.assertTrue(self.is_serving())
 
     def test_again_and_again(self):
         """It stops after three times, also over a restart, and keeps the first tables.  A week later it goes on."""

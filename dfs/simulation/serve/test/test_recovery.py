@@ -193,6 +193,11 @@ class RecoveryTests(ServeCase):
         self.assertIn("The metadata on /mnt/1, /mnt/2 and /mnt/3 is still being opened", nas.told[-1])
         self.assertNotIn("--recover", "".join(nas.told))
 
+        for member in nas.launcher.members():
+            member.startService()
+        self.wait()
+        self.assertTrue(self.is_serving())
+
     def test_stale_disk_starts_alone(self):
         """It waits, also on a system that remembers nothing.  Beside the current disk it is made anew (S69)."""
         nas = self.machine(2)
