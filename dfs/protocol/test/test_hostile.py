@@ -21,7 +21,7 @@ from dfs.protocol.connection.frames import FrameDecoder, FrameType, encode_block
 from dfs.protocol.connection.hello import Handshake
 from dfs.protocol.connection.requests import encode_request
 from dfs.protocol.errors import DFSError, Forbidden
-from dfs.protocol.limits import HELLO_TIMEOUT, MAX_STRANGER_BODY
+from dfs.protocol.limits import FRAME_TIMEOUT, HELLO_TIMEOUT, MAX_STRANGER_BODY, PING_INTERVAL
 from dfs.protocol.messages import GetRing, Lease
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.test.nodes import ASK, Room, blocks, identity, put_request
@@ -289,8 +289,8 @@ class AfterHelloTests(HostileCase):
         self.assertTrue(stranger.closed)
 
     def drip(self, stranger: Stranger, data: bytes, enough: Callable[[], bool]) -> None:
-        """A byte every two seconds."""
-        for place in range(60):
+        """A byte every two seconds, up to the first look of the keep-alive after a frame's time."""
+        for place in range(int(FRAME_TIMEOUT + PING_INTERVAL) // 2 + 1):
             if enough():
                 return
             self.write(stranger, data[place : place + 1])

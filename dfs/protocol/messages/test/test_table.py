@@ -93,9 +93,10 @@ class GoldenTests(SynchronousTestCase):
 
     def test_lists_of_level_8(self) -> None:
         """The end of a list of replicas, and the count of those that remain, follow the fields of level 7."""
+        no_tallies = "0000"  # of the page's lineage
         for message, added in (
             (messages.ListReplicas(bytes(12), 1, b"\1" * 12), "01" * 13),
-            (messages.ReplicaPage("a", b"", bytes(12), (), 0, Lineage(), 2), "0000000000000002"),
+            (messages.ReplicaPage("a", b"", bytes(12), (), 0, Lineage(), 2), "0000000000000002" + no_tallies),
         ):
             self.assertEqual(wire.encode(message).removeprefix(wire.encode(wire.for_level(message, 7))).hex(), added)
 
