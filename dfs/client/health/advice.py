@@ -495,15 +495,16 @@ def leave_unsafe_folder(subject: str, layout: Layout) -> list[Advice]:
         return [wait("its files are being moved to the other disks")]
 
     add = add_disk(layout, "Add the new folders, and keep this one for now.")
+    move = "Once they are added, let dfs move the files to them. Move none by hand."
     retire = ("dfs", "retire", disk.name)
     left = sum(other.is_working for other in layout.disks if other is not disk)
     if not left:
         return [add, Advice("Then `dfs status` says how to move its files to them.")]
     if left >= DEFAULT_COPIES:
-        return [add, Advice("Once they are added, move its files.", commands=(retire,))]
+        return [add, Advice(move, commands=(retire,))]
     reason = f"With the {count(left, 'disk')} left now, files then have {scheme_name(Scheme.copies(left))}."
     lower = ("dfs", "redundancy", "/", str(left), "--yes")
-    return [add, Advice("Once they are added, move its files.", reason, (lower, retire))]
+    return [add, Advice(move, reason, (lower, retire))]
 
 
 def _stop_clone(disk: Disk, layout: Layout) -> Advice:
@@ -548,6 +549,9 @@ def _renew_key(name: str, layout: Layout) -> Advice:
 
 def _check_metadata_disk(kind: ProblemKind, name: str, layout: Layout) -> list[Advice]:
     check = "Check the disk, its cable and its mount."
+    if layout.starter is Starter.SERVE and kind is ProblemKind.METADATA_FOLDER:
+        text = "If another disk is mounted there than before, mount the former one again."
+        return [Advice(text, "Erase neither. If the former disk is lost, `dfs serve` moves the metadata by itself.")]
     if layout.starter is Starter.SERVE:
         return [Advice(check, "If the disk is lost, `dfs serve` moves the metadata by itself.")]
     restart = f"Then start {name} again." if kind is ProblemKind.METADATA_FOLDER else ""
@@ -568,10 +572,12 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         stray, own = layout.machine_name(subject), layout.machine_name(host_of(address))
         text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
         reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
-        return [Advice(text, reason), Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")]
+        stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
+        compare = f"To tell which is old, run `dfs ls -r` on {stray} and on {own}, and look for your latest files."
+        return [Advice(text, reason), stop, Advice(compare)]
     if kind is ProblemKind.METADATA_SET_ASIDE:
         host, _, path = subject.partition(":/")
-        reason = "It erases only that old metadata, for good. Keeping it does no harm."
+        reason = "It erases only that old metadata, for good. Check first that no rename or revocation is missing."
         line = commands.line_of(layout, host)
         look = commands.read_only(line, "To see which files it lists", f"/{path}")
         return [look, commands.discard(line, "If you miss no file", reason, f"/{path}")]
@@ -620,7 +626,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return [_renew_key(subject, layout)]
     if kind is ProblemKind.UNUSED_FOLDER:
         machine = layout.machine_name(subject.partition(":/")[0])
-        return [Advice(f"If you can do without this folder, start `dfs serve` without it on {machine}.")]
+        text = f"To end this problem without using the folder, start `dfs serve` without it on {machine}."
+        return [Advice(text, "That changes nothing in the folder.")]
     return [CURES[kind]] if kind in CURES else []
 
 
