@@ -86,6 +86,9 @@ class _Dial:
             self._fail(Disconnected(sentence, nodes=(self._address,)))
         elif failure.check(NoRouteError) or getattr(failure.value, "osError", 0) == errno.EHOSTUNREACH:
             self._fail(NoRoute(f"{self._address} cannot be reached: no route leads there", nodes=(self._address,)))
+        elif failure.check(ConnectError) and any(isinstance(each, Failure) for each in failure.value.args):
+            # Twisted says so if the socket reports a hang-up, and would print the inner failure like a traceback.
+            self._fail(Disconnected(f"{self._address} cannot be reached: connecting broke off", nodes=(self._address,)))
         elif failure.check(ConnectError):
             self._fail(Disconnected(f"{self._address} cannot be reached: {failure.value}", nodes=(self._address,)))
         else:

@@ -8,9 +8,12 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ServerEndpoint
+from twisted.internet.error import ConnectError, ConnectionLost
 from twisted.internet.interfaces import IProtocolFactory
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.task import deferLater
+from twisted.internet.testing import MemoryReactorClock
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
@@ -54,6 +57,15 @@ class ConnectTests(SynchronousTestCase):
         """A refused connection is Disconnected, with the address in its sentence."""
         error = self.failure_of(self.connect(f"{self.room.there.ip}:9"), Disconnected)
         self.assertIn(f"{self.room.there.ip}:9", error.message)
+
+    def test_hang_up_while_connecting(self) -> None:
+        """The message does not show Twisted's inner failure, which reads like a traceback in the log."""
+        reactor = MemoryReactorClock()
+        dialling = connect(evolve(self.room.here.runtime, reactor=reactor), "10.0.0.9:7", CHUNK, Purpose.CONTROL)
+        factory = reactor.tcpClients[0][2]
+        factory.clientConnectionFailed(None, Failure(ConnectError(string=Failure(ConnectionLost()))))
+        error = self.failureResultOf(dialling, Disconnected).value
+        self.assertEqual(error.message, "10.0.0.9:7 cannot be reached: connecting broke off")
 
     def test_no_address(self) -> None:
         """What is no address is refused with a sentence."""
