@@ -38,7 +38,7 @@ T = TypeVar("T")
 RECOVER_FILE = "recover.requested"
 DISCARD_FILE = "discard.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
-_OWN_NAME = re.compile(rf"{re.escape(SET_ASIDE)}(\.\d{{1,3}})?")
+_OWN_NAME = re.compile(rf"{re.escape(SET_ASIDE)}(\.[2-9])?")  # the parts of a split archive have longer numbers
 
 LOOKED_AT = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
 """The entries of a disk that :func:`look` reads.  What it reads in the two folders is replaced as a whole."""
@@ -156,8 +156,8 @@ def _look_at_disk(
 def _is_set_aside(folder: Folder, name: str) -> bool:
     """Whether an entry of a disk is the folder of a former member.
 
-    Under a name that dfs does not give, it must look like one.  The owner's archive of such a folder would otherwise
-    pass for a member that has received nothing, and be erased."""
+    Unless it has one of the first names that dfs gives, it must look like one.  The owner's archive of such a folder
+    would otherwise pass for a member that has received nothing, and be erased."""
     if not name.startswith(SET_ASIDE):
         return False
     if _OWN_NAME.fullmatch(name):

@@ -369,6 +369,19 @@ class MachineTests(MachineCase):
         self.run_for(2)
         self.assertEqual([each.path for each in set_aside.kept_folders(machine, SERVED)], [str(moved.parent)])
 
+    def test_numbered_archive(self):
+        """A part of a split archive stays, and so does a folder with a number that dfs never gives."""
+        machine = self.start(self.a)
+        archives = [Path(self.a, f"{SET_ASIDE}.{end}") for end in ("001", "10", "1/old.tar", "01/old.tar")]
+        for archive in archives:
+            archive.parent.mkdir(exist_ok=True)
+            archive.touch()
+        self.run_for(2)
+        set_aside.discard_removed_members(machine, SERVED)
+        self.run_for(2)
+        self.assertEqual([archive for archive in archives if not archive.exists()], [])
+        self.assertEqual(set_aside.kept_folders(machine, SERVED), [])
+
     def test_clone_without_a_member(self):
         """Nothing tells which branch it has served.  So after a fork the owner is told not to erase it."""
         self.start(self.a, self.b)
