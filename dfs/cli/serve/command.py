@@ -383,12 +383,10 @@ def _other_members(machine: Machine) -> list[str]:
     return [*others, *machine.options.hints]
 
 
-def _check_other_machines(machine: Machine, recovers: bool) -> None:
-    """Refuse to start beside members that are too old, before a disk is written.  Blocks.  Raises CommandFailed."""
-    cluster, members = bytes.fromhex(machine.cluster), _other_members(machine)
-    if recovers:  # a recovery would take them for lost, and make a second history beside theirs
-        floor.check_members(cluster, members)
-    floor.check_upgrade(RealDisk(), [disk.path for disk, _ in machine.in_use()], cluster, members)
+def _check_other_machines(machine: Machine) -> None:
+    """Refuse to start beside members that are too old, or else mark the disks.  Blocks.  Raises CommandFailed."""
+    folders = [disk.path for disk, _ in machine.in_use()]
+    floor.check_upgrade(RealDisk(), folders, bytes.fromhex(machine.cluster), _other_members(machine))
 
 
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
@@ -432,13 +430,15 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if options.existing and not is_there and not options.join:
         await wait_for_disks(machine, tell)
         is_there = True
-    if is_there:
-        await runtime.threads.run(_check_other_machines, machine, options.recover)
+    if is_there and options.recover:  # it would take too old members for lost, and make a second history beside theirs
+        await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
     if options.recover and (answer := await requests.send_recover(machine, runtime)):
         tell(answer)
         return 0
     for disk, _ in machine.in_use():
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
+    if is_there:  # only now, because the owner could not use a mark that root has made
+        await runtime.threads.run(_check_other_machines, machine)
     for note in machine.encryption_notes():
         tell(note)
     if is_there:

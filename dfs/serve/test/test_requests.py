@@ -7,6 +7,11 @@ from pathlib import Path
 
 from twisted.internet.defer import Deferred
 
+from dfs.cli.connect import settings_of
+from dfs.cli.parse import parse
+from dfs.cli.serve import command
+from dfs.protocol.connecting import floor
+from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.serve import requests
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
@@ -47,6 +52,20 @@ class RequestTests(MachineCase):
         self.clock.pump([0.5] * int(4 * ENDING))
         self.assertTrue(Path(self.a, RECOVER_FILE).exists())
         self.assertEqual([disk.saved for disk in self.machine.disks], [None, None])
+
+    def test_refused_start_writes_nothing(self):
+        """Root is refused before the mark of the upgrade is made, which the service could neither read nor replace."""
+
+        def refuse(folder, made_first):
+            raise SettingError(f"{folder} belongs to another user")
+
+        self.patch(command, "check_owner", refuse)
+        self.patch(floor, "check_members", lambda cluster, members: None)
+        options = parse(["serve", "--any-folder", "--meta", "other.invalid:7001", self.a, self.b])
+        options.disk_keys = None
+        options.index_memory = None
+        self.assertRaises(SettingError, self.wait, command._serve(options, settings_of(options), self.runtime))
+        self.assertEqual(list(Path(self.folder).glob(f"*/{floor.FILE}")), [])
 
     def test_server_that_is_ending(self):
         """It is not asked, and the command goes on to recover by itself."""
