@@ -75,7 +75,7 @@ class ChangeAuditor:
         self._serving: dict[int, ClientRequest] = {}
         self._granted: OrderedDict[int, bytes] = OrderedDict()
         self._has_level = False
-        self._length_when_full: int | None = None
+        self._length_when_full = 0
         self._late: dict[Proposal, IDelayedCall] = {}
 
     def stop(self) -> None:
@@ -149,11 +149,12 @@ class ChangeAuditor:
     def _length_limit(self) -> int:
         """How many bytes of lines the tables may keep.  On a full disk new lines take the space of old ones."""
         if not self._services.disk_space.is_short:
-            self._length_when_full = None
+            self._length_when_full = 0
             return self._max_length
-        if self._length_when_full is None:
-            head = self._services.machine.head
-            self._length_when_full = max(head.audit_end - head.audit_start, LENGTH_WHEN_FULL)
+
+        # The queue may have grown under another leader since the limit was last taken.
+        head = self._services.machine.head
+        self._length_when_full = max(self._length_when_full, head.audit_end - head.audit_start, LENGTH_WHEN_FULL)
         return min(self._length_when_full, self._max_length)
 
     def _of_request(self, command: Command, asked: ClientRequest) -> Attribution:

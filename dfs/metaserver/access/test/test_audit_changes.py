@@ -177,6 +177,24 @@ class OutcomeTests(ChangeCase):
         self.assertLessEqual(after.audit_end - after.audit_start, before.audit_end - before.audit_start)
         self.assertEqual(self.copies(leader), copies)
 
+    def test_full_again(self):
+        """A member that leads again on a full disk keeps as many lines as the other leader has stored meanwhile."""
+        self.patch(audit_changes, "LENGTH_WHEN_FULL", 0)
+        first = self.leader()
+        services = self.services()
+        services.disk_space.stop()
+        services.disk_space.is_short = True
+        self.do(self.admin.users.add("bob", "other/:all"))
+
+        self.do(self.admin.membership.transfer())
+        for number in range(10):
+            self.do(self.ann.upload(b"", f"box/{number}"))
+        self.do(self.admin.membership.transfer(first))
+        self.do(self.ann.delete("box/0"))
+        head = services.machine.head
+        kept = [line for line in self.lines() if line["position"] >= head.audit_start]
+        self.assertGreaterEqual(len(kept), 10)
+
     def test_upload_deleted_by_id(self):
         """To end somebody's upload is a change, though no name goes."""
         ask = self.ann._context.mutate
