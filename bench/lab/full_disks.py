@@ -53,11 +53,19 @@ while True:
 CHANGES = """
 import sys
 from dfs.client import blocking
+from dfs.client.errors import Unavailable
 from dfs.protocol.values import Properties
+slow_answers = 0
 with blocking.connect(patience=2) as fs:
     for number in range(10_000):
-        fs.set_properties(sys.argv[1], Properties().changed({"note": f"{number:8}" * 1000}))
-        print(end=".", flush=True)
+        try:
+            fs.set_properties(sys.argv[1], Properties().changed({"note": f"{number:8}" * 1000}))
+        except Unavailable as error:
+            slow_answers += 1  # a full btrfs can take seconds for one sync
+            if "no answer within" not in error.message or slow_answers > 10:
+                raise
+        else:
+            print(end=".", flush=True)
 """
 
 

@@ -62,7 +62,7 @@ class FullDiskTests(full_disks.FullDisksCase):
         with self.runaway([disk]):
             served = self.start(["--address", self.address(1), str(disk.path)])
             self.until(lambda: "cannot write its metadata" in served.errors, "a complaint", 60)
-        self.assertIn("Remove what other programs have stored there", served.errors)
+        self.assertIn("Remove files that other programs have stored on", served.errors)
         self.assertNotIn("--recover", served.errors)
         (disk.path / "runaway").unlink()
         self.until(lambda: "room" in served.out, "the start", 90)

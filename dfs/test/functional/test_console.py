@@ -62,7 +62,8 @@ class ConsoleTests(ServeCase):
         self.assertIn("not a size", self.ask("POST quota", self.admin, {"folder": "box/", "quota": "lots"}, 400))
 
     def rights(self):
-        self.assertEqual(self.ask("GET files?folder=&after=&deep=", self.anna)["entries"], [{"name": "box/"}])
+        buckets = self.ask("GET files?folder=&after=&deep=", self.anna)["entries"]
+        self.assertEqual(buckets, [{"name": "box/", "size": 10}])
         self.assertNotIn("events", self.ask("GET health", self.anna))
         for route, body in (
             ("GET file?name=private/b", None),
