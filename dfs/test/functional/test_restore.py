@@ -79,7 +79,7 @@ class RestoreTests(ServeCase):
         self.erase_metadata(ours + theirs)
         second = self.start(["--address", self.address(2), *theirs])
         self.assertIn("restored from its backup", self.serve(1, ours, "--recover").errors)
-        self.until(lambda: "type what `dfs status` prints there" in second.errors, "the fork")
+        self.until(lambda: "run `dfs status` there, which shows the command" in second.errors, "the fork")
         self.assertNotIn("--from", second.errors)
 
         keep = ["serve", "--recover", "--from", f"{ours[0]}/metadata", *ours]
