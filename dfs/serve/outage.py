@@ -59,9 +59,11 @@ class Diagnosis:
 
     # ---- what the causes share
 
-    def _outage(self, cause: Cause, places: Iterable[str] = ()) -> ServeOutage:
+    def _outage(self, cause: Cause, places: Iterable[str] = (), needs_proof: bool = False) -> ServeOutage:
+        """:param needs_proof: name as the base of a recovery only a member that is known to have applied something."""
         machine = self._machine
-        with_state = (disk for disk, _ in local_branches.our_members(machine) if _may_have_state(disk))
+        is_base = _has_state if needs_proof else _may_have_state
+        with_state = (disk for disk, _ in local_branches.our_members(machine) if is_base(disk))
         return evolve(
             labels.outage(machine, cause, places, self._exits()),
             missing=labels.texts(map(self._place_of, self._silent)),
@@ -141,7 +143,7 @@ class Diagnosis:
     def _foreign_branch(self) -> ServeOutage | None:
         for address, leader in self._reconciler.branches.foreign_leaders.items():
             if epoch_of(leader.term) != self._machine.config.epoch:
-                return self._outage(Cause.FORKED, [parse_address(address).host])
+                return self._outage(Cause.FORKED, [parse_address(address).host], needs_proof=True)
         return None
 
     def _parted(self) -> ServeOutage | None:
@@ -183,6 +185,10 @@ class Diagnosis:
         return self._outage(Cause.DAMAGED_TABLES)
 
 
-def _may_have_state(disk: Disk) -> bool:
+def _has_state(disk: Disk) -> bool:
     """Whether a recovery could go on from its member.  One whose folder was lost starts empty."""
-    return disk.is_present and (disk.member_lineage is None or disk.member_lineage.logged.has_runs)
+    return disk.is_present and disk.member_lineage is not None and disk.member_lineage.logged.has_runs
+
+
+def _may_have_state(disk: Disk) -> bool:
+    return _has_state(disk) or (disk.is_present and disk.member_lineage is None)

@@ -26,6 +26,8 @@ from dfs.serve.system import Folder, RealSystem
 
 TIMEOUT = 60.0
 POLL = 0.1
+LEADER_TIMEOUT = 15.0  # seconds for which a discard is asked for again, because the leader may just be changing
+UNAVAILABLE = 5  # the exit code for a cluster that does not answer
 STOP = "stop the running `dfs serve`, then run this command again"
 RESTART = "restart `dfs serve`, then run this command again"
 AGAIN = "start `dfs serve`, then run this command again if it does not go on"
@@ -82,7 +84,15 @@ async def send_discard(folder: str, runtime: Runtime) -> str:
     if not await is_running():
         hint = "start it, because only a running cluster can tell whether that metadata is still needed"
         raise CommandFailed(f"no `dfs serve` runs on {path.parent}", hint, 5)
-    return await _send(path.parent / DISCARD_FILE, str(path), runtime, is_running, RESTART)
+
+    end = runtime.reactor.seconds() + LEADER_TIMEOUT
+    while True:
+        try:
+            return await _send(path.parent / DISCARD_FILE, str(path), runtime, is_running, RESTART)
+        except CommandFailed as failure:
+            if failure.exit_code != UNAVAILABLE or runtime.reactor.seconds() > end:
+                raise
+        await pause(runtime.reactor, POLL)
 
 
 def _is_locked(disk: Path) -> bool:

@@ -11,7 +11,7 @@ from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
 from dfs.cli.serve import command
 from dfs.protocol.connecting import floor
-from dfs.runtime.errors import SettingError
+from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.serve import requests
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
@@ -45,6 +45,17 @@ class RequestTests(MachineCase):
         Path(self.a, "discard.answer").write_text(json.dumps(["erased", "", 0]))
         self.clock.advance(requests.POLL)
         self.assertEqual(self.successResultOf(asking), "erased")
+
+    def test_discard_outlasts_an_election(self):
+        """It is asked for again while the cluster does not answer, but not for ever."""
+        Path(self.a, SET_ASIDE).mkdir()
+        asking = Deferred.fromCoroutine(requests.send_discard(f"{self.a}/{SET_ASIDE}", self.runtime))
+        for seconds in requests.POLL, requests.LEADER_TIMEOUT:
+            self.assertNoResult(asking)
+            self.assertTrue(Path(self.a, DISCARD_FILE).exists())
+            Path(self.a, "discard.answer").write_text(json.dumps(["kept", "", requests.UNAVAILABLE]))
+            self.clock.pump([seconds, requests.POLL])
+        self.assertEqual(self.failureResultOf(asking, CommandFailed).value.message, "kept")
 
     def test_asking_takes_no_disk(self):
         """So root may ask the service to recover, and leaves no file on any disk that the service could not use."""
