@@ -86,7 +86,7 @@ class _Dial:
             self._fail(Disconnected(sentence, nodes=(self._address,)))
         elif failure.check(NoRouteError) or getattr(failure.value, "osError", 0) == errno.EHOSTUNREACH:
             self._fail(NoRoute(f"{self._address} cannot be reached: no route leads there", nodes=(self._address,)))
-        elif failure.check(ConnectError) and any(isinstance(each, Failure) for each in failure.value.args):
+        elif failure.check(ConnectError) and _wraps_failure(failure.value):
             # Twisted says so if the socket reports a hang-up, and would print the inner failure like a traceback.
             self._fail(Disconnected(f"{self._address} cannot be reached: connecting broke off", nodes=(self._address,)))
         elif failure.check(ConnectError):
@@ -114,6 +114,10 @@ class _Dial:
         self._over = True
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
+
+
+def _wraps_failure(error: BaseException | None) -> bool:
+    return error is not None and any(isinstance(each, Failure) for each in error.args)
 
 
 def connect(
