@@ -61,7 +61,7 @@ with blocking.connect(patience=2) as fs:
         try:
             fs.set_properties(sys.argv[1], Properties().changed({"note": f"{number:8}" * 1000}))
         except Unavailable as error:
-            slow_answers += 1  # a full btrfs can take seconds for one sync
+            slow_answers += 1  # on a full btrfs and a busy machine, an answer has taken longer
             if "no answer within" not in error.message or slow_answers > 10:
                 raise
         else:

@@ -497,7 +497,7 @@ class MachineTests(MachineCase):
         self.start(self.a, self.b, self.c)
         self.run_for(12)
         self.assertEqual(self.names(), {self.b: "nas-2", self.c: "nas-3"})
-        self.assertIn(f"{self.a} does not answer", "\n".join(self.told))
+        self.assertIn(f"{self.a} does not answer", self.told[-1])
 
     def test_cut_short(self):
         """A first start that ended before disk.json had its name is begun again; a damaged one is not overwritten."""

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
 from dfs.metaserver.background.warnings import REPORT_LASTS
+from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
@@ -375,5 +376,5 @@ class LabelTests(SafetyCase):
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
         (problem,) = self.health().problems
         self.assertEqual((problem.kind, problem.subject), ("unused-folder", f"{host}:/mnt/b"))
-        self.wait(2 * REPORT_LASTS)  # an idle leader looks at its alarms seldom
+        self.wait(REPORT_LASTS + LONG_IDLE_INTERVAL + 5)  # an idle leader looks at its alarms seldom
         self.assertEqual(self.health().problems, ())
