@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
 from dfs.metaserver.background.warnings import REPORT_LASTS
-from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
 from dfs.metaserver.leader import census as taker
+from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
