@@ -187,7 +187,14 @@ def _forks_against(one: Branch, other: Branch) -> list[Fork]:
     def is_of_other(fork: Fork) -> bool:
         # A position names no epoch, and any recovery gives up those that it finds.  Within one epoch, none has run.
         epoch = epoch_of(fork.lineage.term) if fork.has_member else one.epoch
-        return epoch == other.epoch and any(compare(fork.lineage, each) is not Order.FORKED for each in missing)
+        if epoch == other.epoch:
+            return any(compare(fork.lineage, each) is not Order.FORKED for each in missing)
+
+        # The owner may have given up a recovery that was made from the other branch.  ``one`` then shows no fork for
+        # that branch either, so it must follow.  A later recovery that can serve shows the fork itself.
+        is_recovered_since = other.epoch > epoch and other.can_serve
+        is_all_given_up = bool(missing) and all(contains(fork.lineage, each) for each in missing)
+        return fork.has_member and is_all_given_up and not is_recovered_since
 
     return [fork for fork in one.given_up if is_of_other(fork)]
 

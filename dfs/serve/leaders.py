@@ -82,7 +82,7 @@ def decide(seen: Observation) -> Decision:
     ]
     return Decision(
         branch=best,
-        is_new=_is_new(best, ours, seen),
+        is_new=_is_new(best, ours, seen, foreign),
         leader=leader,
         dismissed=frozenset() if leader is None else _parted_from(leader, seen),
         foreign_leaders=foreign_leaders,
@@ -162,11 +162,18 @@ def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Br
     )
 
 
-def _is_new(best: Branch, ours: Branch, seen: Observation) -> bool:
+def _is_new(best: Branch, ours: Branch, seen: Observation, foreign: Collection[str]) -> bool:
+    """Whether the machine must take the branch's members from its leader's report, as status would not tell them."""
     known = seen.local.members.keys()
     if best is not ours:
         return best.epoch != seen.local.epoch or best.members.keys() != known
-    return best.has_leader and best.followers.isdisjoint(known)  # no member that we know would lead us to it
+    if not best.has_leader:
+        return False
+
+    # The machine can only avoid the address of a member that it knows.  Until then status shows the foreign branch.
+    is_misled = any(address in foreign for name, address in best.members.items() if name not in known)
+    knows_no_follower = best.followers.isdisjoint(known)
+    return is_misled or knows_no_follower
 
 
 def _parted_from(leader: LineageReport, seen: Observation) -> frozenset[str]:

@@ -80,6 +80,16 @@ class SearchTests(SynchronousTestCase):
                 comes_to_us = choose(theirs.branch, ours.branch, theirs.branch.epoch).follows
                 self.assertTrue(choice.follows or comes_to_us, (ours, theirs, choice))
 
+    def test_no_fork_is_hidden(self):
+        """A leader that has a choice against our changes shows no fork for them.  So we follow, or can show it."""
+        for ours, state, epoch in product(cases(), STATES, (0, 1, 2)):
+            fork = given_up(state, epoch)
+            theirs = branch(RIGHT.change("kept"), 3, ONE, given_up=(fork,))
+            is_settled = fork.settles(Fork(ours.branch.lineages[0].logged, "", has_member=True))
+            is_later_recovery = ours.branch.epoch > epoch and ours.branch.can_serve
+            if is_settled and ours.branch.changes_missing_in(theirs) and not is_later_recovery:
+                self.assertTrue(choose(ours.branch, theirs, None).follows, (ours, fork))
+
     def test_no_swap(self):
         """Two machines that follow each other would leave both branches without members."""
         for ours, theirs, choice in pairs():
@@ -124,6 +134,9 @@ class RuleTests(SynchronousTestCase):
             (branch(FURTHER_LEFT), branch(RIGHT, 1, given_up=(given_up(LEFT, 0),)), Choice.CHOSEN_BY_OWNER),
             (branch(LEFT, 2), branch(RIGHT, 1, given_up=(given_up(LEFT, 0),)), Choice.LACKS_OUR_CHANGES),
             (branch(LEFT), branch(COMMON, 1, given_up=(given_up(RIGHT, 0),)), Choice.LACKS_OUR_CHANGES),
+            # The owner has given up a recovery of our branch.
+            (branch(LEFT), branch(RIGHT, 2, given_up=(given_up(LEFT, 1),)), Choice.CHOSEN_BY_OWNER),
+            (branch(FURTHER_LEFT), branch(RIGHT, 2, given_up=(given_up(LEFT, 1),)), Choice.LACKS_OUR_CHANGES),
             # Any recovery gives up the positions that it finds, so only a choice within an epoch counts.
             (branch(LEFT), branch(RIGHT, 1, given_up=(position,)), Choice.LACKS_OUR_CHANGES),
             (branch(LEFT), branch(RIGHT, 0, ONE, given_up=(position,)), Choice.CHOSEN_BY_OWNER),

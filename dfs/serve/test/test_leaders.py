@@ -64,6 +64,16 @@ class DecideTests(SynchronousTestCase):
         decision = on_c(COMMON, theirs, ours, report("c", LEFT))
         self.assertEqual((decision.leader, list(decision.foreign_leaders.values())), (ours, [theirs]))
 
+    def test_unknown_member_at_a_foreign_address(self):
+        """Status would ask it, and so show the foreign leader for good.  The machine takes its leader's members."""
+        leader = report("a", LEFT, "abcd", leads=True)
+        ours = (leader, report("b", LEFT, "abcd"))
+        self.assertFalse(on_c(LEFT, *ours).is_new)
+        self.assertFalse(on_c(LEFT, *ours, report("b2", RIGHT, ["b2"], epoch=5, leads=True)).is_new)
+
+        decision = on_c(LEFT, *ours, report("d2", RIGHT, ["d2"], epoch=5, leads=True))
+        self.assertEqual((decision.is_new, decision.leader, decision.foreign), (True, leader, {"d:7001"}))
+
     def test_leads(self):
         """A foreign member names the others of its branch, and any member passes on who has asked it."""
         decision = on_c(LEFT, report("a2", RIGHT, ["a2", "x"], epoch=5), report("b", LEFT, rivals=("y:7001",)))

@@ -6,6 +6,7 @@ from dfs.disk.marks import marks_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.cluster.disk_view import paths, remove_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
@@ -50,6 +51,24 @@ class StoryTests(ServeCase):
         self.recover(other)
         other.metadata = other.plug()
         self.boot(other, *other.drives)
+        self.finish()
+
+    def test_recovery_of_our_branch_is_given_up(self):
+        """The other machine recovers our state, and then chooses its own earlier one.  The two come together."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        other = self.machine(1)
+        self.store()
+        self.owner.put_back(image, nas, [ONE, TWO], with_memory=True)
+        nas.plug()
+        self.boot(nas, ONE, TWO, THREE)
+        self.store()
+        self.wait()
+
+        nas.cut_power()
+        self.recover(other)
+        self.do(self.owner.recover(other, f"{ONE}/{SET_ASIDE}"))
+        self.owner.put_back(image, nas, [ONE, TWO], with_memory=False)
         self.finish()
 
     def test_member_that_received_nothing(self):
