@@ -160,12 +160,12 @@ def _is_set_aside(folder: Folder, name: str) -> bool:
     would otherwise pass for a member that has received nothing, and be erased."""
     if not name.startswith(SET_ASIDE):
         return False
-    if _OWN_NAME.fullmatch(name):
-        return True
 
     path = f"{folder.root}/{name}"
     try:
-        return folder.files.stat(path).is_folder and has_log_or_tables(folder.files, path)
+        if not folder.files.stat(path).is_folder:
+            return False
+        return bool(_OWN_NAME.fullmatch(name)) or has_log_or_tables(folder.files, path)
     except NotFound:
         return False
     except DiskError:  # a folder that cannot be read is kept, and reported

@@ -370,9 +370,10 @@ class MachineTests(MachineCase):
         self.assertEqual([each.path for each in set_aside.kept_folders(machine, SERVED)], [str(moved.parent)])
 
     def test_numbered_archive(self):
-        """A part of a split archive stays, and so does a folder with a number that dfs never gives."""
+        """A plain file stays whatever its name is, and so does a folder with a number that dfs never gives."""
         machine = self.start(self.a)
-        archives = [Path(self.a, f"{SET_ASIDE}.{end}") for end in ("001", "10", "1/old.tar", "01/old.tar")]
+        ends = ("", ".2", ".001", ".10", ".1/old.tar", ".01/old.tar")
+        archives = [Path(self.a, SET_ASIDE + end) for end in ends]
         for archive in archives:
             archive.parent.mkdir(exist_ok=True)
             archive.touch()
