@@ -94,6 +94,7 @@ def lint() -> Group:
     tools = {
         "mypy": [str(BIN / "mypy"), *TYPED],
         "ruff": [str(BIN / "ruff"), "check", "."],
+        "ruff format": [str(BIN / "ruff"), "format", "--check", "."],
         "import-linter": [str(BIN / "lint-imports"), "--no-cache"],
     }
     return checks("lint", commands("lint", tools) | {"planted bugs apply": planted_bugs_apply})

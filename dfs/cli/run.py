@@ -61,9 +61,7 @@ def exit_code_of(error: BaseException, as_json: bool, if_interrupted: str = "") 
     if os.environ.get("DFS_DEBUG"):
         traceback.print_exception(error)
     name = type(error).__name__
-    _tell(
-        1, f"unexpected failure: {name}: {error}", "please report this bug; DFS_DEBUG=1 prints a traceback", as_json
-    )
+    _tell(1, f"unexpected failure: {name}: {error}", "please report this bug; DFS_DEBUG=1 prints a traceback", as_json)
     return 1
 
 

@@ -52,7 +52,11 @@ class Multipart:
         self._requests, self._context, self._recipes = requests, requests.context, recipes
 
     async def begin(
-        self, name: str, properties: Properties | None = None, replication: int | None = None, *,
+        self,
+        name: str,
+        properties: Properties | None = None,
+        replication: int | None = None,
+        *,
         lock: Lock | None = None,
     ) -> MultipartUpload:
         """Open an upload.  Nothing happens to the name before :meth:`complete`."""

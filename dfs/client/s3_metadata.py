@@ -48,6 +48,7 @@ class MetadataTooLarge(BadRequest):
 def _http_date(second: int) -> str:
     return format_date_time(second)
 
+
 # The keys of a bucket's properties.  Each has a row in dfs.client.sync.bucket_settings.
 LOCATION = f"{S3}location"
 OWNERSHIP = f"{S3}ownership"

@@ -227,9 +227,7 @@ class LocalFolder:
     :param real_path: resolves the links of a path; blocks.
     """
 
-    def __init__(
-        self, disk: IDisk, threads: IThreads, out: str, prefix: str, real_path: Callable[[str], str]
-    ) -> None:
+    def __init__(self, disk: IDisk, threads: IThreads, out: str, prefix: str, real_path: Callable[[str], str]) -> None:
         self._disk, self._threads, self._out, self._prefix = disk, threads, out, prefix
         self._real_path = real_path
         self._known: dict[str, None] = {}

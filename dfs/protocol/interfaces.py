@@ -150,7 +150,7 @@ class IConnection(Interface):
     """One open connection that has finished Hello."""
 
     peer = Attribute("PeerInfo")
-    cluster = Attribute("The cluster id of the other side, 16 bytes, b\"\" when it does not know it yet.")
+    cluster = Attribute('The cluster id of the other side, 16 bytes, b"" when it does not know it yet.')
     cluster_time_ms = Attribute("The other side's cluster time at Hello, an int.")
     streaming = Attribute("True while a stream runs in either direction.")
     is_local = Attribute("True where the peer is on this machine.")

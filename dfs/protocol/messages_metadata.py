@@ -11,5 +11,13 @@ from dfs.protocol.messages import (
     SurveyedNode,
 )
 
-__all__ = ["ChunkInfo", "ChunkServerInfo", "FileInfo", "MetaMember", "Replica", "Status", "SurveyedChunk",
-"SurveyedNode"]
+__all__ = [
+    "ChunkInfo",
+    "ChunkServerInfo",
+    "FileInfo",
+    "MetaMember",
+    "Replica",
+    "Status",
+    "SurveyedChunk",
+    "SurveyedNode",
+]

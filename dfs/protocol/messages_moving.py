@@ -12,5 +12,14 @@ from dfs.protocol.messages import (
     Redundancy,
 )
 
-__all__ = ["Event", "EventKind", "NodeAnswer", "NodeChange", "NodeFill", "NodeInfo", "RebalanceAction", "Rebalanced",
-"Redundancy"]
+__all__ = [
+    "Event",
+    "EventKind",
+    "NodeAnswer",
+    "NodeChange",
+    "NodeFill",
+    "NodeInfo",
+    "RebalanceAction",
+    "Rebalanced",
+    "Redundancy",
+]

@@ -57,9 +57,7 @@ class GroupSync(Generic[_Work]):
     :ivar syncs: groups so far.
     """
 
-    def __init__(
-        self, run: Callable[[Sequence[_Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]
-    ) -> None:
+    def __init__(self, run: Callable[[Sequence[_Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]) -> None:
         self.syncs = 0
         self._run, self._told = run, told
         self._waiting: deque[_Batch[_Work]] = deque()

@@ -57,8 +57,8 @@ class ShardPayload(ChunkPayload):
 
 
 class ShardBatchPayload(BatchPayload):
-    """The caller has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of ShardPayload.
-    """
+    """The caller has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of
+    ShardPayload."""
 
     def __init__(
         self, services: PutServices, request: PutShards, sign: Callable[[Receipt], bytes], is_local: bool

@@ -155,9 +155,7 @@ def _check_set(options: argparse.Namespace) -> None:
 
 
 LOCK = (
-    Action(
-        "enable", "Allow locks in a bucket, and set its default.", Command(enable, _enable_flags, _check_enable)
-    ),
+    Action("enable", "Allow locks in a bucket, and set its default.", Command(enable, _enable_flags, _check_enable)),
     Action("set", "Lock a file's version or a snapshot, or change its lock.", Command(change, _set_flags, _check_set)),
     Action("show", "Show the lock of a file, or the default of a bucket.", Command(show, _show_flags)),
 )

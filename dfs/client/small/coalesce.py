@@ -74,9 +74,7 @@ class Coalescer(Generic[Part, Outcome]):
         """
         if len(self._waiting) >= WAITING:
             raise Busy("too many small files wait to be sent")
-        waiting: _Waiting[Part, Outcome] = _Waiting(
-            part, Deferred(lambda _: self._leave(waiting)), self._last
-        )
+        waiting: _Waiting[Part, Outcome] = _Waiting(part, Deferred(lambda _: self._leave(waiting)), self._last)
         self._waiting.append(waiting)
         self.look()
         return waiting.done

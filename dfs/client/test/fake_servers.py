@@ -217,7 +217,6 @@ class FakeConnection:
             self.later(server.heads_after, answer)
         return opened
 
-
     def _open_many(self, request: m.GetChunks, sink: IBlockSink) -> Deferred[Any]:
         server = self.server
         server.cluster.events.append(f"get {len(request.chunks)} together at {server.name}")

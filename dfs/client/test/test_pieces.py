@@ -177,7 +177,6 @@ class SessionTests(SynchronousTestCase):
                 with session.operation() as other:
                     self.assertEqual(other.floor, 1)
 
-
     def test_born_by_the_leaders_time(self) -> None:
         """Cluster time stands while nobody leads; a client whose own went on begins its next session at a time that
         metadata takes (R44)."""

@@ -37,9 +37,7 @@ def decode(*pieces):
 def follow(now=NOW, method="GET", path="/b/k", more="", external_url="https://outside/s3", **headers):
     """A link for a minute, as it comes out of a proxy."""
     query = presign("GET", "https://outside/s3", "b/k", "ID", KEY, NOW, 60).partition("?")[2] + more
-    request = Request(
-        method, path, query, path, parse_query(query), {"host": "inside", **headers}, None, None, None
-    )
+    request = Request(method, path, query, path, parse_query(query), {"host": "inside", **headers}, None, None, None)
     verify(request, read_signature(request, now), KEY, external_url)
 
 

@@ -126,6 +126,7 @@ class WebIdentityTests(ProviderCase):
 
     def test_further_gateway(self):
         """It passes tokens to the first, since it may have started while the provider was down."""
+
         async def ask_first(request, max_body):
             return Response(body=b"first " + await request.read(max_body))
 
@@ -181,6 +182,7 @@ class WebIdentityTests(ProviderCase):
 
     def test_outage(self):
         """Keys and known tokens go on working, and health reports the provider until it is back."""
+
         def problems(seconds):
             self.cluster.world.clock.advance(seconds)
             found = self.wait(self.fs.monitor.health()).problems
@@ -253,6 +255,7 @@ class AddingTests(ProviderCase):
 
     def test_answers_are_bounded(self):
         """A redirect is not followed, and a long or slow answer is cut off."""
+
         def trickle(stream):
             stream.write(b"HTTP/1.0 200 -\r\n\r\n")
             while not over.wait(0.02):

@@ -81,9 +81,7 @@ class RequestTests(SynchronousTestCase):
         self.patch(wire, "h11", None)
         head = b"PUT /b/k HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n"
         fields = {"host": "h", "expect": "100-continue", "content-length": "4"}
-        self.assertEqual(
-            parsed([head + b"a", b"bcdGET"]), (("PUT", "/b/k", fields), True, b"abcd", True, True, b"GET")
-        )
+        self.assertEqual(parsed([head + b"a", b"bcdGET"]), (("PUT", "/b/k", fields), True, b"abcd", True, True, b"GET"))
 
     def test_endless_head(self):
         """A head above the limit is refused."""

@@ -15,8 +15,6 @@ from dfs.metaserver.tables.queries import ChunkCopies, Key
 BACK_OFF = (1.0, 60.0)  # seconds: the first delay, doubled by each failure, and the longest
 
 
-
-
 @define
 class Retries:
     """Chunks that wait after a failure, by key; an entry of the heap counts while ``times`` has that very time for it.

@@ -55,9 +55,7 @@ class DamageRequests:
     :param leader: the same, or None.
     """
 
-    def __init__(
-        self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]
-    ) -> None:
+    def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
         self._services, self._database = services, services.database
         self._leading, self._leader = leading, leader
 

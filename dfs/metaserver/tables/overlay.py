@@ -32,9 +32,7 @@ class _Walk:
     are gone meanwhile are dropped when they come up.
     """
 
-    def __init__(
-        self, store: IKeyValueStore, changes: dict[bytes, object], prefix: bytes, fresh: list[bytes]
-    ) -> None:
+    def __init__(self, store: IKeyValueStore, changes: dict[bytes, object], prefix: bytes, fresh: list[bytes]) -> None:
         self._store, self._changes, self._prefix, self._fresh = store, changes, prefix, fresh
         heapify(self._fresh)
         self._position = prefix

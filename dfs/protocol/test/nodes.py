@@ -192,9 +192,7 @@ class Room:
         """A connection that speaks whatever the test writes."""
         from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 
-        self.world.run_until(
-            connectProtocol(TCP4ClientEndpoint(self.here.reactor, self.there.ip, PORT), protocol)
-        )
+        self.world.run_until(connectProtocol(TCP4ClientEndpoint(self.here.reactor, self.there.ip, PORT), protocol))
         return protocol
 
     def run(self, seconds: float = 1.0) -> None:

@@ -22,6 +22,7 @@ FILE_NAME = "term-and-vote"
 KIND = 1
 _HEAD = struct.Struct(">QQH")
 
+
 def encode_hard_state(state: HardState, commit: int) -> bytes:
     """The payload of the record."""
     vote = (state.vote or "").encode()

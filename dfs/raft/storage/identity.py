@@ -31,6 +31,7 @@ ID_LENGTH = 16
 MAX_NAME = 255
 _HEAD = struct.Struct(">B16s16sH")
 
+
 @frozen
 class Identity:
     """What a folder is.  ``incarnation`` tells it from a wiped folder of the same name;

@@ -24,6 +24,7 @@ FILE_NAME = "incoming"
 KIND = 4
 _HEAD = struct.Struct(">QQ")
 
+
 class InstallingFile:
     """The record, if there is one.  Every method blocks."""
 

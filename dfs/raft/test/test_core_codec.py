@@ -234,9 +234,7 @@ class ConfigurationTests(SynchronousTestCase):
     def test_founders_equal_the_declared_layout(self) -> None:
         """R35: cluster id, level and members survive, byte for byte as declared."""
         c = self.founders
-        declared = layout.FOUNDERS.build(
-            {"cluster": c.cluster, "level": 3, "voters": c.voters, "learners": c.learners}
-        )
+        declared = layout.FOUNDERS.build({"cluster": c.cluster, "level": 3, "voters": c.voters, "learners": c.learners})
         self.assertEqual(encode_configuration(c), declared)
         self.assertEqual(decode_configuration(declared), c)
 

@@ -12,10 +12,7 @@ from dfs.raft.storage.identity import Identity
 from dfs.raft.storage.log_format import BadRecord
 
 ENTRIES = [encode_entry(8, 3, EntryKind.COMMAND, b"one", 0), encode_entry(9, 3, EntryKind.NOOP, b"", 0)]
-SEGMENT = (
-    "01a50000deadbeef0000000000000005696e6361726e6174696f6e2d31362d62"
-    "0000000000000011"
-)
+SEGMENT = "01a50000deadbeef0000000000000005696e6361726e6174696f6e2d31362d620000000000000011"
 BATCH = "01b7000000000002000000000000001100000000000000070000000000000006"
 TWIN = "01010017" + "0000000000000002"
 HARD = "0000000000000007" + "0000000000000005" + "0005" + "6d6574612d"
@@ -68,8 +65,8 @@ class GoldenTests(SynchronousTestCase):
 
     def test_marks(self) -> None:
         """Where the log begins, and which snapshot is being installed: numbers of 8 bytes, then a configuration."""
-        self.assertEqual(log._BOUNDARY.pack(1, 2, 3).hex(), "0000000000000001" "0000000000000002" "0000000000000003")
-        self.assertEqual(installing._HEAD.pack(1, 2).hex(), "0000000000000001" "0000000000000002")
+        self.assertEqual(log._BOUNDARY.pack(1, 2, 3).hex(), "000000000000000100000000000000020000000000000003")
+        self.assertEqual(installing._HEAD.pack(1, 2).hex(), "00000000000000010000000000000002")
 
 
 class DamageTests(SynchronousTestCase):

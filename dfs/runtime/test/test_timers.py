@@ -74,7 +74,6 @@ class TickerTests(SynchronousTestCase):
         self.assertFalse(ticker.running)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-
     def test_rest(self) -> None:
         """One that rests ticks at the clock's multiples, and no interval is lost; it may be called for sooner."""
 

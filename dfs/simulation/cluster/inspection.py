@@ -44,7 +44,16 @@ def glance(server: MetaServer) -> tuple[object, ...] | None:
     serves = leader is not None and leader.loaded
     applied = None if head is None else head.index
     return (
-        core, s.term, s.commit, applied, log.last_index, log.last_checksum, s.role, s.durable_hard, serves, s.log,
+        core,
+        s.term,
+        s.commit,
+        applied,
+        log.last_index,
+        log.last_checksum,
+        s.role,
+        s.durable_hard,
+        serves,
+        s.log,
         None if head is None else head.hash,
     )
 

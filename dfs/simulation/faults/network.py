@@ -38,10 +38,7 @@ def split(context: FaultContext) -> None:
     choices = [("left", 4.0), ("right", 4.0), ("both", 1.0)]
     sides = {name: context.dice.weighted(choices) for name in context.world.hosts}
     cut = [
-        (one, other)
-        for one, side in sides.items()
-        for other, far in sides.items()
-        if side == "left" and far == "right"
+        (one, other) for one, side in sides.items() for other, far in sides.items() if side == "left" and far == "right"
     ]
     context.note("partial partition" if "both" in sides.values() else "split", f"{len(cut)} pairs")
     for one, other in cut:

@@ -1,5 +1,5 @@
-"""Disks that hold other bytes than were written, servers that die in the middle of a write (S07, S09, S10, S11, S30).
-"""
+"""Disks that hold other bytes than were written, servers that die in the middle of a write (S07, S09, S10, S11,
+S30)."""
 
 from __future__ import annotations
 

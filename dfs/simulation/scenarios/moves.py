@@ -127,9 +127,7 @@ async def drained_while_written(env: Environment) -> None:
     can be removed."""
     await fill(env, 3)
     writers = [env.cluster.client() for _ in range(2)]
-    uploads = [
-        writer.run(env.put(f"w{number}", 1_500_000, writer)) for number, writer in enumerate(writers)
-    ]
+    uploads = [writer.run(env.put(f"w{number}", 1_500_000, writer)) for number, writer in enumerate(writers)]
     await env.until(lambda: len(env.replicas.names("chunk-2")) > 8, 10.0, "uploads in progress")
     await change(env, "chunk-2", NodeChange.DRAIN)
     for _ in range(4_000):

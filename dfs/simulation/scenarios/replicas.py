@@ -161,9 +161,7 @@ async def inventories_beside_writes(env: Environment) -> None:
     """Chunk servers register and tell what they hold, again and again, while files are written: no write is lost."""
     others = [env.cluster.client() for _ in range(2)]
     for turn in range(5):
-        uploads = [
-            client.run(env.put(f"{turn}/{number}", 150_000, client)) for number, client in enumerate(others)
-        ]
+        uploads = [client.run(env.put(f"{turn}/{number}", 150_000, client)) for number, client in enumerate(others)]
         for node in env.cluster.chunks.values():
             await env.sleep(env.dice.between(0.0, 0.02))
             for meta in env.cluster.meta.values():

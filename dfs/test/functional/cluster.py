@@ -41,7 +41,6 @@ with blocking.connect(sys.argv[1]) as fs:
 class RealClusterCase(SynchronousTestCase, Cluster):
     """Each test has a folder, and stops what it started whatever happens."""
 
-
     def setUp(self) -> None:
         Cluster.__init__(self)  # not earlier: trial also makes cases that it never runs
         self.environment |= QUICK

@@ -107,9 +107,7 @@ class LifeTests(RealClusterCase):
         sizes = (0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK, 5 * CHUNK + 7)
         paths = {f"sizes/{size}": self.local(f"f{size}", size) for size in sizes}
         options = ("--chunk-size", "64KiB", "--json")
-        printed = self.together(
-            *[("upload", "--file", path, "--name", name, *options) for name, path in paths.items()]
-        )
+        printed = self.together(*[("upload", "--file", path, "--name", name, *options) for name, path in paths.items()])
         for size, result in zip(sizes, map(json.loads, printed), strict=True):
             self.assertEqual((result["size"], result["chunks"]), (size, -(-size // CHUNK)))
             self.assertEqual((result["sent"], result["resumed"], result["degraded"]), (size, 0, False))

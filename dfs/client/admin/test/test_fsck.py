@@ -288,4 +288,3 @@ class DeepTests(FsckCase):
         report = self.check("b", deep=True, repair=True)
         self.assertEqual((self.told(), report.exit_code), ([("b", 0, Damage.UNREACHABLE, "chunk-1")], 1))
         self.assertEqual(self.reports(), [])
-

@@ -22,7 +22,7 @@ CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shuti
 AXE = Path(ROOT, ".build/axe/node_modules/axe-core/axe.min.js")
 VIOLATIONS = """async () => (await axe.run({ preload: false, resultTypes: ["violations"] })).violations
     .flatMap((rule) => rule.nodes.map((node) => `${rule.id}: ${node.html}: ${node.failureSummary}`))"""
-MARKUP = "<u>a&amp; \"b\" 100% #1?+.html"
+MARKUP = '<u>a&amp; "b" 100% #1?+.html'
 VIEWS = (("-phone", 360, "dark"), ("", 1200, "light"))
 
 

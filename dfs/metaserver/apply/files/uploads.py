@@ -213,7 +213,11 @@ def allocate(state: Transaction, command: AllocateChunks) -> Placements:
 
 
 def allocate_range(
-    state: Transaction, file_id: int, upload: UploadRecord, first: int, proposed: Sequence[Nodes],
+    state: Transaction,
+    file_id: int,
+    upload: UploadRecord,
+    first: int,
+    proposed: Sequence[Nodes],
     striped: Striped | None = None,
 ) -> tuple[Placement, ...]:
     """
@@ -244,7 +248,12 @@ def _needed(upload: UploadRecord, chunk: ChunkRecord) -> int:
 
 
 def _issue(
-    state: Transaction, file_id: int, upload: UploadRecord, index: int, former: ChunkRecord | None, proposed: Nodes,
+    state: Transaction,
+    file_id: int,
+    upload: UploadRecord,
+    index: int,
+    former: ChunkRecord | None,
+    proposed: Nodes,
     scheme: Scheme | None = None,
 ) -> ChunkRecord:
     """A new generation at ``proposed``, of copies or of the shards of a scheme.  The former targets are remembered,

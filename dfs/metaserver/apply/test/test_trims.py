@@ -49,9 +49,7 @@ class RetiringCase(SynchronousTestCase):
 
     def retirement(self, node: int, survivors: Sequence[int], number: int = 0) -> commands.Retirement:
         durable = tuple(DurableReplica(NodeNumber(each), self.number(each)) for each in survivors)
-        return commands.Retirement(
-            self.file_id, 0, self.chunk.generation, node, number or self.number(node), durable
-        )
+        return commands.Retirement(self.file_id, 0, self.chunk.generation, node, number or self.number(node), durable)
 
     def retire(self, *retirements: commands.Retirement) -> tuple[int, ...]:
         answer = self.bench.do(commands.RetireReplicas(retirements))

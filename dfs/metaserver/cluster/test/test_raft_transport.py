@@ -70,9 +70,7 @@ class TransportTests(SynchronousTestCase):
         assert other.server._raft is not None and other.server._raft.identity is not None
         incarnation = other.server._raft.identity.incarnation
 
-        def peer(
-            role: Role = Role.META, name: str = "meta-2", trusted: bool = True, of: bytes = incarnation
-        ) -> Any:
+        def peer(role: Role = Role.META, name: str = "meta-2", trusted: bool = True, of: bytes = incarnation) -> Any:
             return Heard(PeerInfo(role, name, Purpose.RAFT, of, trusted, ""), [])
 
         cluster.world.run(5.0)

@@ -27,9 +27,7 @@ class CheckpointTests(SynchronousTestCase):
     def test_at_the_same_entries_however_they_come(self) -> None:
         """S38: members note the state at the same entries and with the same hash, however entries were batched."""
         entries = [
-            Command(
-                index, 1, table.encode_command(index, commands.RegisterNode("n", bytes([index % 7]) * 16, "", ""))
-            )
+            Command(index, 1, table.encode_command(index, commands.RegisterNode("n", bytes([index % 7]) * 16, "", "")))
             for index in range(1, 3 * EVERY)
         ]
         noted = []

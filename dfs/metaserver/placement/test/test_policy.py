@@ -64,9 +64,7 @@ class PlacementTests(SynchronousTestCase):
             room = [
                 node
                 for node in nodes
-                if node.number not in exclude
-                and node.free > 0
-                and node.state in (NodeState.ALIVE, NodeState.SUSPECT)
+                if node.number not in exclude and node.free > 0 and node.state in (NodeState.ALIVE, NodeState.SUSPECT)
             ]
             self.assertEqual(len(set(chosen)), len(chosen))
             self.assertEqual(len(chosen), min(count, len(room)))

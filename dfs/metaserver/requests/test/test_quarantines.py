@@ -37,9 +37,7 @@ class VerdictTests(SynchronousTestCase):
         """Every node's inventory was seen, and holds what is recorded."""
         term = self.cluster.leader().term
         assert term is not None
-        held = m.HeldReplica(
-            self.file.file_id, 0, self.chunk.generation, self.chunk.length, self.chunk.sha256, 1
-        )
+        held = m.HeldReplica(self.file.file_id, 0, self.chunk.generation, self.chunk.length, self.chunk.sha256, 1)
         for chunk in self.cluster.chunks:
             chunk.held = (held,) if chunk in self.holders else ()
             term.inventories.wanted(chunk.node)

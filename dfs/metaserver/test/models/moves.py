@@ -143,9 +143,7 @@ def _flag(values: tuple[bool, ...], node: int, value: bool) -> tuple[bool, ...]:
 
 
 def _staying(world: World, rules: Rules) -> list[int]:
-    return [
-        node for node in NODES if world.recorded[node] and not (rules.leaving_not_counted and world.leaving[node])
-    ]
+    return [node for node in NODES if world.recorded[node] and not (rules.leaving_not_counted and world.leaving[node])]
 
 
 def _movers(world: World, rules: Rules) -> Iterator[Step]:
@@ -200,8 +198,9 @@ def _others(world: World, rules: Rules) -> Iterator[Step]:
             leaving = tuple(each == node for each in NODES)
             yield f"node {node} is drained", world._replace(drains=world.drains - 1, leaving=leaving)
         if world.removals and world.leaving[node] and sum(map(bool, world.recorded)) > WANTED:
-            yield f"removal of node {node} is proposed", _sends(
-                world._replace(removals=world.removals - 1), "forget", node
+            yield (
+                f"removal of node {node} is proposed",
+                _sends(world._replace(removals=world.removals - 1), "forget", node),
             )
     if world.copies and 0 < sum(map(bool, world.recorded)) < WANTED:
         yield from _heals(world)
@@ -293,9 +292,7 @@ def _ordered(world: World, rules: Rules, goes: int, number: int) -> World:
     held = world.numbers[goes] if rules.number_in_order else number
     if refusal(removal, NodeNumber(goes), held, highest_term=0):
         return world
-    moved = world._replace(
-        aside=_set(world.aside, goes, world.places[goes]), places=_set(world.places, goes, GONE)
-    )
+    moved = world._replace(aside=_set(world.aside, goes, world.places[goes]), places=_set(world.places, goes, GONE))
     return _sends(moved, "report", goes, number)
 
 
@@ -315,9 +312,7 @@ def _forgotten(world: World, rules: Rules, node: int) -> World:
     others = sum(bool(world.recorded[other]) for other in NODES if other != node)
     if rules.removal_judged and others < WANTED:
         return world
-    return world._replace(
-        recorded=_set(world.recorded, node, 0), places=_set(world.places, node, GONE)
-    )
+    return world._replace(recorded=_set(world.recorded, node, 0), places=_set(world.places, node, GONE))
 
 
 def _arrivals(world: World, rules: Rules) -> Iterator[Step]:

@@ -101,7 +101,6 @@ class AcceptedTests(SynchronousTestCase):
         shake(dialer, listener)
         self.assertIsNotNone(dialer.established)
 
-
     def test_founding_is_told(self) -> None:
         """Each side learns the other's founding; one that does not know its own, or is of a version that does not
         name it, is let in (S39)."""

@@ -51,6 +51,7 @@ class Node:
     durable: int = 0
     events: list[Any] = field(factory=list)
 
+
 class Cluster:
     """See the module.  ``say`` gets one line an effect, for scripts."""
 

@@ -149,9 +149,3 @@ class StorageLaneTests(SynchronousTestCase):
         self.assertEqual(quiet, [])
         self.lane.calls[0][1].callback(None)
         self.assertEqual((self.events, quiet, len(self.lane.calls)), ([], [None], 1))
-
-
-
-
-
-

@@ -1,6 +1,5 @@
 """The fast hashes of data shards, in a simulated cluster."""
 
-
 from attrs import evolve
 
 from dfs.client.download import fetch, receive

@@ -44,6 +44,7 @@ PLACES = {
     m.OutageCause.NO_DISK: "/mnt/disk1",
 }
 
+
 def file_system(mount: str, kind: str, *branches: str) -> FileSystem:
     return FileSystem(mount, kind, kind=kind, risk=risk_of(Mount(mount, kind=kind)), branches=branches)
 
