@@ -29,7 +29,7 @@ SIZES = (0, 100, 4096, 70_000, 300_000, 2 << 20)
 PART = 5 << 20
 KEYS = 20
 PORT = 9000
-PATIENCE = 180.0
+WAIT_TIMEOUT = 180.0
 ROUNDS = 8
 """Rounds of each client between two steps, at least."""
 
@@ -114,7 +114,7 @@ class Machine(ServeCluster):
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.folder}
         venv.create(self._venv, symlinks=True)
 
-    def until(self, condition: Callable[[], Any], what: str, patience: float = PATIENCE) -> Any:
+    def until(self, condition: Callable[[], Any], what: str, patience: float = WAIT_TIMEOUT) -> Any:
         """It waits longer than a test, because the first start after pip compiles the code beside the traffic."""
         return super().until(condition, what, patience)
 

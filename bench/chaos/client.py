@@ -40,7 +40,7 @@ NAMES = 3
 CHUNK = 256 << 10
 FILE_SIZES = (0, 1, 4000, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 17, 8 * CHUNK)
 OBJECT_SIZES = (16, 100, 4000, 60_000, 70_000, 300_000, 1_200_000)  # copies, packed shards, and shards in files
-PATIENCE = 8.0
+REQUEST_TIMEOUT = 8.0
 PAUSE = 0.15
 """Seconds between two operations, which bound the load."""
 SNAPSHOT_EVERY = 180.0
@@ -282,7 +282,7 @@ def read_back(client: Client, entries: list[Entry]) -> None:
 
 def main() -> None:
     name, seed, start = sys.argv[1:]
-    patience = 60.0 if name == READ_BACK else PATIENCE
+    patience = 60.0 if name == READ_BACK else REQUEST_TIMEOUT
     with blocking.connect(patience=patience) as fs, open(f"{name}.jsonl", "w", buffering=1) as journal:
         client = Client(name, fs, journal, patience)
         if name == READ_BACK:

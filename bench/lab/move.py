@@ -34,7 +34,7 @@ from dfs.test.harness.processes import Process, pause
 GUIDE = Path(__file__).parents[2] / "doc" / "from-minio.md"
 KEYS = ("minio-user", "minio-secret")
 TENTHS = {"photos": 6, "papers": 3, "vault": 1}  # plain, versioned and locked
-PATIENCE = 600
+WAIT_TIMEOUT = 600
 
 
 class MoveCase(ServeCase):
@@ -173,14 +173,14 @@ class MoveCase(ServeCase):
             assert not moving.process.returncode or "wait five minutes" in moving.errors, moving.out + moving.errors
             return "" if moving.process.returncode else found
 
-        return str(self.until(attempt, "the room", PATIENCE))
+        return str(self.until(attempt, "the room", WAIT_TIMEOUT))
 
     def await_copy(self, moving: Process, key: str) -> None:
         def has_come() -> bool:
             self.empty_minio_trash()
             return moving.process.poll() is not None or _answers(self.ours.head_object, Bucket="papers", Key=key)
 
-        self.until(has_come, f"the copy of {key}", PATIENCE)
+        self.until(has_come, f"the copy of {key}", WAIT_TIMEOUT)
 
     def timed(self, command: Process) -> str:
         """Wait for its end.  Returns its time and its peak of memory."""
@@ -189,7 +189,7 @@ class MoveCase(ServeCase):
             with contextlib.suppress(OSError, IndexError):
                 peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{command.process.pid}/status").read_text())[0])
             self.empty_minio_trash()
-            assert time.monotonic() - began < PATIENCE, command.out
+            assert time.monotonic() - began < WAIT_TIMEOUT, command.out
             pause(0.1)
         return f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB"
 

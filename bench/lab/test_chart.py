@@ -30,7 +30,7 @@ PROGRAMS = ROOT / ".build" / "kubernetes" / "bin"
 CHART = [str(ROOT / "chart"), "--set=image.repository=dfs,existingSecret=keys"]
 SECRET = {"DFS_ACCESS_KEY": "chart-key", "DFS_SECRET_KEY": "chart-secret", "DFS_BUCKETS": "media"}
 KEYS = {"access_key_id": "chart-key", "secret_access_key": "chart-secret"}
-PATIENCE = 180.0
+WAIT_TIMEOUT = 180.0
 
 
 class ChartCase(LabCase):
@@ -81,7 +81,7 @@ class ApiServerTests(ChartCase):
             "--service-account-key-file=key", "--service-account-signing-key-file=key",
             "--service-cluster-ip-range=10.78.0.0/24", "--disable-admission-plugins=ServiceAccount",
         )  # fmt: skip
-        self.until(self.is_up, "the API server", PATIENCE)
+        self.until(self.is_up, "the API server", WAIT_TIMEOUT)
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.call("/api/v1/namespaces", {"metadata": {"name": "s3", "labels": labels}})
         server = ["--kube-apiserver=https://127.0.0.1:6443", f"--kube-ca-file={self.folder}/apiserver.crt"]
@@ -177,7 +177,7 @@ class PodTests(ChartCase):
 
     def compare(self) -> None:
         """Once the pods are ready, each stores a file, and each reads all files."""
-        self.until(lambda: all(self.passes(pod, "readinessProbe") for pod in self.pods), "readiness", PATIENCE)
+        self.until(lambda: all(self.passes(pod, "readinessProbe") for pod in self.pods), "readiness", WAIT_TIMEOUT)
         clients: list[Any] = [self.s3(f"http://{self.addresses[pod]}:9000", KEYS, 40) for pod in self.pods]
         for client in clients:
             self.stored.append(name := f"file-{len(self.stored)}")
@@ -215,4 +215,4 @@ class PodTests(ChartCase):
         self.create(2, 30)
         self.compare()
         disks = ["dfs-0-2", "dfs-1-1", "dfs-2-1"]
-        self.until(lambda: self.seats() == sorted(self.disk_names()) == disks, "the replacement", PATIENCE)
+        self.until(lambda: self.seats() == sorted(self.disk_names()) == disks, "the replacement", WAIT_TIMEOUT)

@@ -45,7 +45,7 @@ FOLDERS = 1000
 BODY = memoryview(Random(0).randbytes(1024))
 BATCH = 5000  # objects between two notes of progress
 
-CALM, CALM_FOR, PATIENCE = 0.1, 2, 300  # a share of one core, for so many seconds; and the longest wait for that
+CALM, CALM_FOR, CALM_TIMEOUT = 0.1, 2, 300  # a share of one core, for so many seconds; and the longest wait for that
 
 FIRST_PUT = "PUT a second, 16 at once, in the first seconds after a start"
 PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
@@ -134,7 +134,7 @@ class Store:
     def _wait_until_calm(self) -> float:
         """A start is followed by work, such as inventories, and a backup that is due.  Returns when that had ended, or
         infinity if it goes on.  The rates are then measured beside it."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + CALM_TIMEOUT
         while (now := time.monotonic()) < end:
             before = self.side.cpu_seconds()
             pause(CALM_FOR)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 MOST = 200
 """Names of the cluster that are offered."""
 
-PATIENCE = 1.0
+COMPLETION_TIMEOUT = 1.0
 """Seconds that a key press waits for the cluster."""
 
 REMOTE = ("download", "list", "cat", "rename", "copy", "delete", "stat", "head", "tail", "compose")
@@ -91,7 +91,7 @@ def remote_names(before: Sequence[str], typed: str) -> list[str]:
         options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
     except UsageError:
         return []
-    options.patience, options.needs_cluster = PATIENCE, True
+    options.patience, options.needs_cluster = COMPLETION_TIMEOUT, True
     found: list[str] = []
 
     async def ask(reactor: Any) -> int:

@@ -29,7 +29,7 @@ from dfs.protocol.values import Properties
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import pasted, text_of
 
-PATIENCE = 10.0
+REQUEST_TIMEOUT = 10.0
 
 
 @frozen
@@ -59,7 +59,7 @@ class FirstKey:
             if self.keys is not None:
                 await _provide_keys(admin, runtime, *self.keys, self.padded)
             if self.buckets or self.new_buckets or self.webhooks:
-                async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
+                async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
                     await self._provide_buckets(client)
                     await self._provide_webhooks(client)
         except DFSError as error:
@@ -96,7 +96,7 @@ async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret:
     day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
     for tries_left in (2, 1, 0):
         try:
-            async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
+            async with connect(admin.meta, runtime=runtime, patience=REQUEST_TIMEOUT, login=admin) as client:
                 return await _set_keys(client, access_key, secret, padded, day)
         except DFSError as error:
             if not tries_left or isinstance(error, Unavailable):

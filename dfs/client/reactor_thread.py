@@ -132,7 +132,7 @@ def _after_fork() -> None:
 def _at_exit() -> None:
     """Nobody closes the client behind ``dfs://``."""
     if (thread := _thread) is not None:
-        wait_for([thread.begin(lambda: recipes.close_queues(thread.reactor))], recipes.PATIENCE)
+        wait_for([thread.begin(lambda: recipes.close_queues(thread.reactor))], recipes.RECIPE_TIMEOUT)
 
 
 os.register_at_fork(after_in_child=_after_fork)

@@ -29,7 +29,9 @@ REST = 1.0  # seconds between two rounds, unless somebody waits
 AT_ONCE = 16
 CROWDED = 64  # waiting names from which callers are slowed down
 MOST_WAITING = 1024
-PATIENCE = 5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
+RECIPE_TIMEOUT = (
+    5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
+)
 
 _used: WeakSet[RecipeQueue] = WeakSet()
 
@@ -65,7 +67,7 @@ class RecipeQueue:
         """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""
         if len(self._names) >= CROWDED:
             self._rested.open()
-            await self._wait(self._room, PATIENCE)
+            await self._wait(self._room, RECIPE_TIMEOUT)
         if len(self._names) >= MOST_WAITING:
             _log.warn("the recipe of {name!r} is not stored: the cluster is too slow", name=name)
             return
@@ -80,7 +82,7 @@ class RecipeQueue:
         self._is_closing = True
         self._rested.open()
         if self._running is not None:
-            await at_most(self._reactor, PATIENCE, self._running)
+            await at_most(self._reactor, RECIPE_TIMEOUT, self._running)
 
     async def _wait(self, gate: Gate, seconds: float) -> None:
         """Shut the gate, and wait at most ``seconds`` for it to be opened."""

@@ -30,10 +30,11 @@ _log = Logger()
 
 NAME = "probe"
 PAGE = 4096
-PATIENCE = 3
+PROBE_TIMEOUT_TICKS = 3
 """Ticks after which a disk that has not answered a probe hangs."""
 LONG_TICK = 20.0
-"""Seconds.  A longer interval is cut into ticks of at least this length, so that a disk can spin up within PATIENCE."""
+"""Seconds.  A longer interval is cut into ticks of at least this length, so that a disk can spin up within
+PROBE_TIMEOUT_TICKS."""
 DOUBT = 5.0
 """Seconds for which a call waits for the disk until that is a reason to probe it."""
 RESTING = 300.0
@@ -177,7 +178,9 @@ class DiskWatch:
         self._interval_ticks, self._rested_ticks = max(1, int(interval // LONG_TICK)), 0
         self.tick_length = length = interval / self._interval_ticks
         self.is_in_doubt: Callable[[], bool] = bool
-        self._hangs = Condition(DiskState.FAILED, f"it has not answered for more than {PATIENCE * length:g} s")
+        self._hangs = Condition(
+            DiskState.FAILED, f"it has not answered for more than {PROBE_TIMEOUT_TICKS * length:g} s"
+        )
         self._ticks: int | None = None  # since the running probe began
         self._waiting: list[Deferred[Condition]] = []  # for the running probe
         self._next: list[Deferred[Condition]] = []  # for the one after it
@@ -190,7 +193,7 @@ class DiskWatch:
                 self._begin()
             return
         self._ticks += 1
-        if self._ticks >= PATIENCE:
+        if self._ticks >= PROBE_TIMEOUT_TICKS:
             waiting, self._waiting, self._next = self._waiting + self._next, [], []
             self._found(self._hangs, waiting)
 

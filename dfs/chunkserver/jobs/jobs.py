@@ -29,12 +29,12 @@ _log = Logger()
 MOST_JOBS = 1000
 """Jobs queued, running or not yet reported; more are not accepted, and metadata gives them again."""
 
-PATIENCE = 60.0
+JOB_TIMEOUT = 60.0
 """Seconds that a job may take, and one more for each SLOWEST bytes of its chunk."""
 
 SLOWEST = 1 << 20
 
-VERIFY_PATIENCE = 300.0
+VERIFY_TIMEOUT = 300.0
 """Seconds that the reading of a replica may take: its order does not name the length."""
 
 MOST_HANGING = 4
@@ -189,7 +189,7 @@ class JobQueue:
 
 def patience_of(job: Job) -> float:
     """Seconds that a job may take."""
-    return VERIFY_PATIENCE if job.kind is JobKind.VERIFY else PATIENCE + job.length / SLOWEST
+    return VERIFY_TIMEOUT if job.kind is JobKind.VERIFY else JOB_TIMEOUT + job.length / SLOWEST
 
 
 def _said(job: Job) -> dict[str, object]:

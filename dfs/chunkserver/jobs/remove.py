@@ -36,7 +36,7 @@ from dfs.protocol.values import ChunkRef, FileId, Generation, GrantKind, NodeNum
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.timeout import deadline
 
-PUT_PATIENCE = 2.0
+PUT_WAIT_TIMEOUT = 2.0
 """Seconds for which an order to delete waits for a put, while it holds up other jobs.  A later sweep repeats it."""
 
 
@@ -73,7 +73,7 @@ class Remover:
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
         puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))  # or their bytes would stay for good
         try:
-            await deadline(puts, PUT_PATIENCE, self._reactor)
+            await deadline(puts, PUT_WAIT_TIMEOUT, self._reactor)
         except DeadlineExceeded:
             raise Busy("the chunk is still being written") from None
 

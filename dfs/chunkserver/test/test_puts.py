@@ -13,7 +13,7 @@ from zope.interface.verify import verifyObject
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
-from dfs.chunkserver.transfer.put import HIGH, PATIENCE
+from dfs.chunkserver.transfer.put import HIGH, STALL_TIMEOUT
 from dfs.disk.errors import DiskFull
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -188,7 +188,7 @@ class PutTests(SynchronousTestCase):
         with self.assertRaises(DiskFailed) as caught:
             self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1, 2, 3))
         self.assertEqual(caught.exception.nodes, ("chunk-1",))
-        self.assertLess(self.cluster.world.clock.now - before, PATIENCE + 5.0)
+        self.assertLess(self.cluster.world.clock.now - before, STALL_TIMEOUT + 5.0)
         service = self.cluster.servers[1].service
         assert service is not None
         self.assertEqual(service.streams, 0)

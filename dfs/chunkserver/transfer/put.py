@@ -13,14 +13,14 @@ Of shards that replace lost ones only a sample is (dfs.chunkserver.store.damage)
 
 A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
 is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
-One that the quorum needs is dropped after PATIENCE or with its connection, and then the put fails.
+One that the quorum needs is dropped after STALL_TIMEOUT or with its connection, and then the put fails.
 What is durable stays: an uncommitted replica is nobody's garbage yet, and the next try
 of the same generation finds it.
 
 The order of the answer: own replica durable, quorum durable, the rest durable or dropped,
 committed with metadata if we are the primary, answered.
 
-Our own disk has PATIENCE for each step too.  A thread that hangs in the kernel cannot be stopped: the put
+Our own disk has STALL_TIMEOUT for each step too.  A thread that hangs in the kernel cannot be stopped: the put
 fails, the children forget it, and the thread keeps the file until the disk answers or the process ends.
 
 Rejected: an unbounded buffer for slow children beyond the quorum (memory), and dropping
@@ -79,7 +79,7 @@ BATCH = 2 << 20
 GRACE = 5.0
 """Seconds without progress after which a member that the quorum does not need is dropped."""
 
-PATIENCE = 30.0
+STALL_TIMEOUT = 30.0
 """Seconds without progress after which any member is lost; also of a sender that sends nothing."""
 
 LAG = 0.5
@@ -488,20 +488,20 @@ class Put:
         now = self._clock.seconds()
         if self._stream.missing != self._missing:
             self._last_block, self._missing = now, self._stream.missing
-        if self._blocks.end is None and not self._paused and now - self._last_block > PATIENCE:
-            self.fail(DeadlinePassed(f"{self._services.node} received nothing for {PATIENCE:g} s"))
+        if self._blocks.end is None and not self._paused and now - self._last_block > STALL_TIMEOUT:
+            self.fail(DeadlinePassed(f"{self._services.node} received nothing for {STALL_TIMEOUT:g} s"))
         busy_since = self._blocks.busy_since
-        if busy_since is not None and now - busy_since > PATIENCE:
+        if busy_since is not None and now - busy_since > STALL_TIMEOUT:
             self._disk_hangs = True
             node = self._services.node
-            self.fail(DiskFailed(f"the disk of {node} made no progress for {PATIENCE:g} s", nodes=(node,)))
+            self.fail(DiskFailed(f"the disk of {node} made no progress for {STALL_TIMEOUT:g} s", nodes=(node,)))
             self._close()
         waited = 0.0 if self._enough_since is None else now - self._enough_since
         for group, child in list(self._children.items()):
             if all(each.paused for each in self._children.values()):  # then it is no slower than the others
                 child.note_drip()
             stalled = now - child.since if child.paused or child.ended else 0.0
-            if stalled > PATIENCE or (child.paused and stalled > GRACE and self._quorum.may_lose(group)):
+            if stalled > STALL_TIMEOUT or (child.paused and stalled > GRACE and self._quorum.may_lose(group)):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed(f"no progress for {stalled:.0f} s"))
             elif (child.paused or waited > LAG) and self._has_bad_link(group) and self._quorum.may_lose(group):

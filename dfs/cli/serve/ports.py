@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 MAX_DESCRIPTORS = 8
-PATIENCE = 2.0  # seconds in which a process that is merely ending is reported by the launcher, with the reason
+PORT_TIMEOUT = 2.0  # seconds in which a process that is merely ending is reported by the launcher, with the reason
 
 
 def send_ports(link: socket.socket, report: bytes, listening: Sequence[int]) -> None:
@@ -38,7 +38,7 @@ class GatewayPorts:
         except ProcessLookupError:
             return False
         self._dead_since = self._dead_since or time.monotonic()
-        return time.monotonic() - self._dead_since > PATIENCE
+        return time.monotonic() - self._dead_since > PORT_TIMEOUT
 
     def free(self) -> None:
         os.close(self._state)

@@ -25,7 +25,7 @@ from dfs.protocol.errors import ClusterFull, InternalError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 PARALLEL = 2  # chunks in flight
-REPORTS_PATIENCE = 30.0  # seconds to wait until a new leader knows the space of all disks
+REPORTS_TIMEOUT = 30.0  # seconds to wait until a new leader knows the space of all disks
 
 
 class MetadataBackups:
@@ -70,7 +70,7 @@ class MetadataBackups:
         from it.
         """
         reactor = self._context.runtime.reactor
-        deadline = reactor.seconds() + REPORTS_PATIENCE
+        deadline = reactor.seconds() + REPORTS_TIMEOUT
         while True:
             alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
             heard, is_late = [node for node in alive if node.total], reactor.seconds() >= deadline

@@ -14,7 +14,7 @@ from dfs.protocol.messages import ReportCorrupt
 
 _log = Logger()
 
-PATIENCE = 5.0
+REPORT_TIMEOUT = 5.0
 LIMIT = 64  # on their way at once; more are dropped, for the next reader reports them again
 AT_END = 1.0  # seconds that a client that is closed waits for those on their way
 
@@ -31,7 +31,7 @@ class Reports:
         """Send a report, unless the same one is on its way."""
         if report in self._running or len(self._running) >= LIMIT:
             return
-        telling = cancellable(self._caller.call(report, patience=PATIENCE))
+        telling = cancellable(self._caller.call(report, patience=REPORT_TIMEOUT))
         self._running[report] = telling.addCallbacks(lambda _: None, self._not_told).addCallback(
             lambda _: self._forget(report)
         )

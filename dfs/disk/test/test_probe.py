@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import DiskError, DiskFull, ReadOnly
-from dfs.disk.probe import PATIENCE, SOUND, Condition, DiskState, DiskWatch, Probe
+from dfs.disk.probe import PROBE_TIMEOUT_TICKS, SOUND, Condition, DiskState, DiskWatch, Probe
 from dfs.disk.real import RealDisk
 
 
@@ -87,7 +87,7 @@ class WatchTests(ProbeCase):
         """A probe that hangs is not repeated, fails the disk and releases those who wait, until it returns."""
         self.watch.tick()
         checked = self.watch.check()
-        for _ in range(PATIENCE):
+        for _ in range(PROBE_TIMEOUT_TICKS):
             self.assertEqual(self.found, [])
             self.watch.tick(100)
         self.assertEqual((self.successResultOf(checked).state, len(self.calls)), (DiskState.FAILED, 1))
@@ -110,7 +110,7 @@ class WatchTests(ProbeCase):
         self.watch = DiskWatch(self.probe, self.call, 3600.0, self.found.append)
         self.watch.is_in_doubt = lambda: True
         self.assertEqual(self.ticks_until_a_probe(), 1)
-        for _ in range(PATIENCE):
+        for _ in range(PROBE_TIMEOUT_TICKS):
             self.watch.tick()
         self.assertEqual(self.found, [Condition(DiskState.FAILED, "it has not answered for more than 60 s")])
 

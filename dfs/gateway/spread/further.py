@@ -17,7 +17,7 @@ from dfs.gateway.spread.balance import ALL
 from dfs.gateway.spread.link import Answer, Gauge, Link, Question, Report, Turn, send_sockets, serve_queue
 
 MOST_UNREPORTED = 50_000  # requests; the oldest are not counted if the first gateway hangs for so long
-PATIENCE = 30.0  # seconds for an answer of the first gateway
+ANSWER_TIMEOUT = 30.0  # seconds for an answer of the first gateway
 
 
 def _first_is_away(*_: object) -> Response:
@@ -80,7 +80,7 @@ class Further:
         answer = self._questions[number] = Deferred(lambda _: self._forget(number))
         place = request.raw_path, request.raw_query, request.path, request.query
         self._link.send(Question(number, request.method, *place, request.headers, request.origin, body))
-        return await answer.addTimeout(PATIENCE, self._reactor).addErrback(_first_is_away)
+        return await answer.addTimeout(ANSWER_TIMEOUT, self._reactor).addErrback(_first_is_away)
 
     def _forget(self, number: int) -> None:
         del self._questions[number]

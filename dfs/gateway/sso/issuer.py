@@ -20,7 +20,7 @@ from dfs.runtime.locks import Lock
 from dfs.runtime.timeout import deadline
 
 MAX_WAITING = 32  # calls
-PATIENCE = 12.0  # seconds for a call, with its wait and the lookup of the name
+ISSUER_TIMEOUT = 12.0  # seconds for a call, with its wait and the lookup of the name
 MAX_KEYS = 64
 KEYS_FRESH = 60.0  # seconds after which the keys are fetched again before they are used
 KEYS_USABLE = 86400.0  # seconds for which they serve while the provider is down
@@ -120,9 +120,9 @@ class Issuer:
 
         calling = cancellable(self._lane.run(unless_given_up))
         try:
-            answer: Answer = await deadline(calling, PATIENCE, self._runtime.reactor)
+            answer: Answer = await deadline(calling, ISSUER_TIMEOUT, self._runtime.reactor)
         except DeadlineExceeded:
-            raise Unavailable(f"the provider {self.provider.name} did not answer within {PATIENCE:g} s") from None
+            raise Unavailable(f"the provider {self.provider.name} did not answer within {ISSUER_TIMEOUT:g} s") from None
         except ThreadsStopped:
             raise Unavailable(f"the provider {self.provider.name} has just been changed", "try again") from None
         finally:

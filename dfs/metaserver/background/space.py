@@ -18,10 +18,10 @@ from dfs.protocol.messages import TrashCause
 _log = Logger()
 
 MAX_ENDED = 256  # deleted files in one command
-PATIENCE = 20.0
+FULL_WAIT_TIMEOUT = 20.0
 """Seconds for which the trash waits for other space, which may never stop trickling back, while uploads are refused.
 Writers wait longer than that."""
-SLOW_PATIENCE = 600.0
+TIGHT_WAIT_TIMEOUT = 600.0
 """The same while uploads still have room."""
 
 
@@ -40,7 +40,7 @@ async def round(leader: Leader) -> bool:
         returning.trash_waits_since = None
         return False
     since = returning.trash_waits_since = returning.trash_waits_since or now
-    patience = PATIENCE if urgent or not margins.has_room(copies) else SLOW_PATIENCE
+    patience = FULL_WAIT_TIMEOUT if urgent or not margins.has_room(copies) else TIGHT_WAIT_TIMEOUT
     if returning.is_expected(now) and now - since < patience:
         return False
     await _end_early(leader, missing)

@@ -29,7 +29,7 @@ from dfs.protocol.values import PIECE, ChunkRef, Description, FileId, Label, Nod
 
 _log = Logger()
 
-PATIENCE = 2.0
+DISK_TIMEOUT = 2.0
 """Seconds for which the disks are waited for, and twice that for a chunk of a long file.  Then the writer uses sockets,
 where it can go on without a slow disk."""
 
@@ -147,7 +147,7 @@ class NeighbourRequests:
         puts = [server.store(memory, replicas, is_batch) for server, replicas in zip(servers, by_server, strict=True)]
         ended: Deferred[None] = Deferred()
         outcome: list[Sequence[Sequence[int]] | Failure] = []
-        timer = self._reactor.callLater(PATIENCE if is_batch else 2 * PATIENCE, ended.callback, None)
+        timer = self._reactor.callLater(DISK_TIMEOUT if is_batch else 2 * DISK_TIMEOUT, ended.callback, None)
 
         def go_on(result: Sequence[Sequence[int]] | Failure) -> None:
             """This runs in a chunk server's turn of the reactor.  The timer brings the work back into this server's."""

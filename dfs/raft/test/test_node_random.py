@@ -14,7 +14,7 @@ from dfs.raft.node import RaftNode
 from dfs.raft.test.shells import Cluster, Member, node_of, outcome
 
 SEEDS = 6
-PATIENCE = 10.0
+END_TIMEOUT = 10.0
 """Virtual seconds after which everything that was asked must have ended."""
 STEPS = 60
 
@@ -189,7 +189,7 @@ class RandomTests(SynchronousTestCase):
                 if found and isinstance(found[0][0], int):
                     answered += 1
                     self.assertGreaterEqual(found[0][1], known, f"seed {seed}: {name}")
-            chaos.cluster.world.run(PATIENCE)
+            chaos.cluster.world.run(END_TIMEOUT)
             self.assertEqual(chaos.unanswered(), [], f"seed {seed}")
             self.assertEqual([asked for _, asked, found in chaos.asked if len(found) > 1], [], f"seed {seed}")
             ended += sum(bool(found) for _, _, found in chaos.asked)

@@ -17,7 +17,7 @@ from dfs.runtime.errors import ThreadsStopped
 from dfs.runtime.interfaces import ILane, IThreads
 from dfs.runtime.threads import PoolThreads
 
-PATIENCE = 20.0
+WAIT_TIMEOUT = 20.0
 LOOKS_BESIDE_GARBAGE = """
 import gc, threading
 from unittest.mock import Mock
@@ -49,7 +49,7 @@ class Waker:
     def turn_until(self, deferred: Deferred[Any]) -> None:
         """Run what threads asked for until the Deferred fired."""
         while not deferred.called:
-            function, arguments = self.calls.get(timeout=PATIENCE)
+            function, arguments = self.calls.get(timeout=WAIT_TIMEOUT)
             function(*arguments)
 
 
@@ -89,7 +89,7 @@ class PoolThreadsTests(SynchronousTestCase):
 
     def test_busy_with_beside_garbage(self) -> None:
         """A look at a lane does not freeze the process if a collection falls due in the middle of it."""
-        subprocess.run([sys.executable, "-c", LOOKS_BESIDE_GARBAGE], check=True, timeout=PATIENCE)
+        subprocess.run([sys.executable, "-c", LOOKS_BESIDE_GARBAGE], check=True, timeout=WAIT_TIMEOUT)
 
     def result(self, deferred: Deferred[Any]) -> Any:
         self.waker.turn_until(deferred)
@@ -145,7 +145,7 @@ class PoolThreadsTests(SynchronousTestCase):
         calls = [lane.run(int, number) for number in range(100)]
         calls.append(lane.run(ended.set))
         # The lane ran everything before the reactor turned once; only the last result may be on its way still.
-        self.assertTrue(ended.wait(PATIENCE))
+        self.assertTrue(ended.wait(WAIT_TIMEOUT))
         self.result(calls[-1])
         self.assertEqual([self.successResultOf(call) for call in calls[:-1]], list(range(100)))
         self.assertLessEqual(self.threads.completions.wakeups, 2)
@@ -153,7 +153,7 @@ class PoolThreadsTests(SynchronousTestCase):
     def test_pool_works_in_parallel(self) -> None:
         """As many calls as the pool has threads run at once, and no more."""
         together = threading.Barrier(4)
-        calls = [self.threads.run(together.wait, PATIENCE) for _ in range(4)]
+        calls = [self.threads.run(together.wait, WAIT_TIMEOUT) for _ in range(4)]
         self.assertEqual(sorted(self.result(call) for call in calls), [0, 1, 2, 3])
 
     def test_cancelling_gives_up_the_result_only(self) -> None:
@@ -161,7 +161,7 @@ class PoolThreadsTests(SynchronousTestCase):
         lane = self.threads.lane("log")
         gate = threading.Event()
         ran: list[str] = []
-        first = lane.run(gate.wait, PATIENCE)
+        first = lane.run(gate.wait, WAIT_TIMEOUT)
         second = lane.run(ran.append, "second")
         second.cancel()
         self.failureResultOf(second, CancelledError)
@@ -174,7 +174,7 @@ class PoolThreadsTests(SynchronousTestCase):
         """Stopping ends what was asked before, refuses what is asked after, and fires when the thread is gone."""
         lane = self.threads.lane("log")
         gate = threading.Event()
-        done = lane.run(gate.wait, PATIENCE)
+        done = lane.run(gate.wait, WAIT_TIMEOUT)
         stopped, again = lane.stop(), lane.stop()
         self.assertNoResult(stopped)
         self.failureResultOf(lane.run(int, "1"), ThreadsStopped)

@@ -41,7 +41,7 @@ from dfs.simulation.world.host import TimedOut
 
 ELECTION = 15.0
 """Virtual seconds within which the copy must have a leader, unless it has lost its majority."""
-PATIENCE = 600.0
+CLAIM_TIMEOUT = 600.0
 STEP = 0.25  # between two looks at the faults
 ROOMY = 1 << 39  # free bytes of a disk that no fault has filled, at least
 
@@ -220,7 +220,7 @@ class ClaimCheck:
                 self.counts["claim checked after a recovery"] += 1
             is_unharmed = not lost and not any(name in self._durability.damaged for name in twin.nodes)
             uploads = claim.can_upload and (is_unharmed or claim.promise is Promise.WITHOUT_PAUSE)
-            return twin.world.run_until(Deferred.fromCoroutine(self._use(twin, known, uploads)), PATIENCE) or ""
+            return twin.world.run_until(Deferred.fromCoroutine(self._use(twin, known, uploads)), CLAIM_TIMEOUT) or ""
         finally:
             twin.stop()
 

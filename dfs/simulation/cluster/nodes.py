@@ -17,7 +17,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.runtime.interfaces import Runtime
 from dfs.simulation.world.host import SimulatedHost
 
-STOP_PATIENCE = 20.0
+KILL_TIMEOUT = 20.0
 """Virtual seconds after SIGTERM until the process is killed, as an init system does."""
 
 
@@ -91,7 +91,7 @@ class SimulatedNode:
         self.stopping = True
         ended: Deferred[None] = Deferred()
         self.host.on_down.append(lambda: ended.callback(None))
-        self.host.reactor.callLater(STOP_PATIENCE, self.host.kill)
+        self.host.reactor.callLater(KILL_TIMEOUT, self.host.kill)
         stopping: Deferred[Any] = Deferred.fromCoroutine(stop_program(program))
         stopping.addBoth(self._stopped, program)  # type: ignore[unused-awaitable]
         await ended

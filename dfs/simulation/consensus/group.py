@@ -24,7 +24,7 @@ SETTLE_TIME_OUTS = 10
 """Election time-outs, the longest that are drawn, within which a healed group must have a leader, equal logs and a
 fresh commit."""
 
-PATIENCE = 10
+CATCH_UP_TIMEOUT_FACTOR = 10
 """So many times as long at most, while only logs are missing and the shortest one grows."""
 
 MOST_MACHINES = 12  # in one run, those that were removed included
@@ -138,7 +138,7 @@ class Group:
         """Wait until the group has settled; returns what is missing in the end.  A member that was away for long
         gets more time, as long as it is catching up."""
         allowed = SETTLE_TIME_OUTS * self.plan.time_out * TICK
-        deadline, last, caught_up = self.clock.now + allowed, self.clock.now + PATIENCE * allowed, 0
+        deadline, last, caught_up = self.clock.now + allowed, self.clock.now + CATCH_UP_TIMEOUT_FACTOR * allowed, 0
         while (trouble := self._unsettled()) and self.clock.now < min(deadline, last):
             self.clock.run_until(self.clock.now + TICK)
             if self._shortest > caught_up:

@@ -23,7 +23,7 @@ from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults.context import FaultContext
 
 MOST_MEMBERS = 6
-PATIENCE = 30.0
+VOTERS_TIMEOUT = 30.0
 """Seconds from the heal until everybody who belongs must vote."""
 
 Change = Callable[[], Coroutine[Any, Any, None]]
@@ -119,8 +119,10 @@ class MetadataAdmin:
         cluster = self._context.cluster
         if not self._made and self._client is None:
             return
-        await cluster.until(lambda: not self._busy, PATIENCE + cluster.settings.patience, "the operator's last change")
-        end = self._context.world.clock.now + PATIENCE
+        await cluster.until(
+            lambda: not self._busy, VOTERS_TIMEOUT + cluster.settings.patience, "the operator's last change"
+        )
+        end = self._context.world.clock.now + VOTERS_TIMEOUT
         while True:
             membership = await self._membership()
             found = (await membership.members()).members
@@ -129,7 +131,7 @@ class MetadataAdmin:
                     self._retire(node)
             learners = [member.name for member in found if not member.voter]
             if not learners or self._context.world.clock.now > end:
-                assert not learners, f"{learners} do not vote {PATIENCE:g} s after the heal"
+                assert not learners, f"{learners} do not vote {VOTERS_TIMEOUT:g} s after the heal"
                 return
             try:
                 await membership.caught_up(learners[0])

@@ -29,7 +29,7 @@ FEWEST_SERVERS = 4
 ROOM = 1 << 27
 """Bytes of a disk where it matters how full it is: one per mille of it is about two chunks."""
 DRAIN_SECONDS = 8.0
-PATIENCE = 60.0
+UNDO_TIMEOUT = 60.0
 """Seconds from the heal until what was asked is taken back and done."""
 WATCH = 0.1
 ACTIONS = (RebalanceAction.START, RebalanceAction.PAUSE, RebalanceAction.RESUME, RebalanceAction.STOP)
@@ -121,14 +121,14 @@ class NodeAdmin:
     async def finish(self) -> None:
         """Take back every server that was asked to leave, or finish its removal if its disk is lost; stop
         rebalancing."""
-        end = self._context.world.clock.now + PATIENCE
+        end = self._context.world.clock.now + UNDO_TIMEOUT
         while True:
             try:
                 problem = await self._take_back()
             except DFSError as error:
                 problem = f"{type(error).__name__}: {error}"
             if not problem or self._context.world.clock.now > end:
-                assert not problem, f"{PATIENCE:g} s after the heal the operator is not done: {problem}"
+                assert not problem, f"{UNDO_TIMEOUT:g} s after the heal the operator is not done: {problem}"
                 return
             self._context.world.note(f"the operator waits: {problem}")
             await self._cluster.sleep(0.5)

@@ -11,7 +11,7 @@ from dfs.client.sync.mirror.state import STATE, decode
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Moment, Schedule
 from dfs.protocol.messages.mirrors import RESTORED
-from dfs.simulation.mirror.events import CHANGES, PATIENCE, Owner
+from dfs.simulation.mirror.events import CHANGES, MIRROR_TIMEOUT, Owner
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, TRANSFER
 from dfs.simulation.world.dice import Dice
 
@@ -46,7 +46,7 @@ class Backup:
         for _ in range(3):
             await dice.weighted(CHANGES)(self._owner, dice)
         sites.mirror.after_requests(1 + dice.below(24), dice.between(0.0, 0.005), destroy)
-        await sites.until(is_destroyed, PATIENCE, "the mirror sends requests")
+        await sites.until(is_destroyed, MIRROR_TIMEOUT, "the mirror sends requests")
         if dice.chance(0.5):
             sites.mirror.host.crash()
         await sites.sleep(INTERVAL)
@@ -66,7 +66,7 @@ class Backup:
         async def waits() -> bool:
             return (await sites.files.mirrors.find(NAME)).mirror.doubted == RESTORED
 
-        await sites.until(waits, PATIENCE, "the mirror of a source that was put back waits")
+        await sites.until(waits, MIRROR_TIMEOUT, "the mirror of a source that was put back waits")
         sites.mirror.host.kill()
         sites.mirror.ends.clear()  # it ends in order to wait
         copy = await owner.folder.read(self._copies, COPY)

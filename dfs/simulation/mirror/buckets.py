@@ -23,7 +23,7 @@ from dfs.protocol.messages import Right
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
 from dfs.simulation.cluster.cluster import SimulatedCluster
-from dfs.simulation.mirror.events import PATIENCE
+from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of
 from dfs.simulation.mirror.sites import COPY, NAME, TRANSFER, Sites, client_of
 from dfs.simulation.world.dice import Dice
@@ -134,7 +134,7 @@ class BucketHunt:
                     await self._files.mirrors.confirm(NAME)
             return found.lag_ms is None and not found.mirror.round
 
-        await self.sites.until(is_current, PATIENCE, "the mirror catches up")
+        await self.sites.until(is_current, MIRROR_TIMEOUT, "the mirror catches up")
 
     async def _check_restore(self, dice: Dice, key: BackupKey) -> None:
         """The first try is cut short."""

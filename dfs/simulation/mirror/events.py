@@ -17,7 +17,7 @@ from dfs.simulation.mirror.folder import Folder, paths_of
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.world.dice import Dice
 
-PATIENCE = 300.0
+MIRROR_TIMEOUT = 300.0
 """Seconds within which the mirror does what is due, if no further fault is drawn."""
 
 LENGTHS = (0, 10, 10, 300, 300, 70_000)
@@ -70,7 +70,7 @@ class Owner:
         if not await self._delete_at_once(victims):
             return
         await self.add(dice, dice.pick([0, 2, 2, 3]))
-        await self.sites.until(self._held, PATIENCE, "the mirror holds a mass delete back")
+        await self.sites.until(self._held, MIRROR_TIMEOUT, "the mirror holds a mass delete back")
         await self.sites.sleep(dice.pick([0.0, 1.5 * INTERVAL]))
         await self._check_kept(victims, "a mass delete that nobody confirmed")
         if dice.chance(0.2):
@@ -99,7 +99,7 @@ class Owner:
         if len(paths) > 1.2 * MASS_DELETE:
             for part in paths[::2], paths[1::2]:
                 await self.folder.delete(part)
-                await self.sites.until(self._is_idle, PATIENCE, "the mirror ends a round")
+                await self.sites.until(self._is_idle, MIRROR_TIMEOUT, "the mirror ends a round")
             lost = set(paths).difference(await paths_of(self.sites.copies, COPY))
             self.sites.operations["held"] += 1
             self.sites.check(len(lost) < MASS_DELETE, f"a slow delete has taken {len(lost)} files from the target")
@@ -135,7 +135,7 @@ class Owner:
                 await self._confirm(held)
             return found.lag_ms is None and not found.mirror.round
 
-        await self.sites.until(is_current, PATIENCE, "the mirror catches up")
+        await self.sites.until(is_current, MIRROR_TIMEOUT, "the mirror catches up")
 
     async def blackout(self, dice: Dice) -> None:
         await self.sites.blackout(dice.pick([600.0, 5 * 3600.0, 40 * 3600.0]))

@@ -25,7 +25,7 @@ from dfs.simulation.workload.plan import Result
 AHEAD = 4
 """Runs per worker that may be done and not yet told."""
 
-PATIENCE = 1.0
+EXIT_TIMEOUT = 1.0
 """Real seconds that a worker gets to end by itself once it was told to."""
 
 
@@ -65,7 +65,7 @@ def run_in_order(
             worker.pipe.close()
             worker.process.terminate()
         for worker in workers:
-            worker.process.join(PATIENCE)
+            worker.process.join(EXIT_TIMEOUT)
             if worker.process.is_alive():
                 worker.process.kill()
                 worker.process.join()

@@ -22,7 +22,7 @@ from dfs.simulation.cluster.inspection import core_of, machine_of, store_of
 from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 
-PATIENCE_OF_A_CALL = 5.0
+CALL_TIMEOUT = 5.0
 """Seconds after which a client asks again."""
 
 
@@ -45,7 +45,7 @@ async def lost_answers(env: Environment) -> None:
         env.world.partition(leader.name, env.client.host.name, both=False)
         delete = env.client.run(env.client.files.delete(f"f{turn}"))
         await env.until(partial(files_are, env, 2 - turn), 30.0, "the delete is applied")
-        await env.sleep(PATIENCE_OF_A_CALL + 1.0)
+        await env.sleep(CALL_TIMEOUT + 1.0)
         if turn == 1:
             leader.kill()
         env.world.heal()

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client, use_disk_keys
 from dfs.client.context import local_files, shared_memory
-from dfs.metaserver.requests.neighbours import PATIENCE
+from dfs.metaserver.requests.neighbours import DISK_TIMEOUT
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, PING_INTERVAL
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coded_uploads import delete_all, forms
@@ -128,14 +128,14 @@ async def late_server(env: Environment) -> None:
     _, client = await warmed(env)
     (disk := env.cluster.chunks["chunk-3"].host.disk).freeze()
     began, first = env.world.clock.now, Deferred.fromCoroutine(put_all(env, client, [MEDIUM], "d/first/"))
-    await env.sleep(PATIENCE / 2)
+    await env.sleep(DISK_TIMEOUT / 2)
     (memory,) = env.cluster.machine.memories.values()
-    await env.sleep(PATIENCE / 2 + 0.5)
+    await env.sleep(DISK_TIMEOUT / 2 + 0.5)
     check(not env.cluster.machine.memories, "a memory that a server may still read is used again")
     memory.view[-2 * MEDIUM :] = env.content(2 * MEDIUM)
     disk.thaw()
     await first
-    check(env.world.clock.now - began < PATIENCE + 5.0, f"the upload took {env.world.clock.now - began:.1f} s")
+    check(env.world.clock.now - began < DISK_TIMEOUT + 5.0, f"the upload took {env.world.clock.now - began:.1f} s")
     check(not await findings(env), "fsck finds fault with the file")
     await env.check_readable()
     await delete_all(env)

@@ -8,7 +8,7 @@ from functools import partial
 from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
 from twisted.internet.protocol import Protocol
 
-from dfs.chunkserver.transfer.put import PATIENCE
+from dfs.chunkserver.transfer.put import STALL_TIMEOUT
 from dfs.client.errors import BadName
 from dfs.protocol.values import NodeState
 from dfs.simulation.cluster.cluster import DATA, PORT, ClusterSettings
@@ -83,7 +83,7 @@ async def a_slow_disk(env: Environment) -> None:
         await env.put(f"f{number}", 130_000)
         waited = env.world.clock.now - began
         met += waited >= SOON
-        check(met <= 1 and waited < 1.5 * PATIENCE, f"upload {number} took {waited:.1f} s")
+        check(met <= 1 and waited < 1.5 * STALL_TIMEOUT, f"upload {number} took {waited:.1f} s")
     env.cluster.chunks["chunk-1"].host.disk.slowness = 1.0
     leader = await env.leader()
     leader.host.disk.slowness = 25_000.0

@@ -27,7 +27,7 @@ from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
 
-PATIENCE = 3 * 3600.0
+SCENARIO_TIMEOUT = 3 * 3600.0
 """Virtual seconds that a scenario may take."""
 
 SETTLE = 120.0
@@ -171,7 +171,7 @@ def run_scenario(scenario: Scenario, seed: int, write_trace: Callable[[str], Any
         env = Environment(world, scenario.settings)
         durability = env.durability
         try:
-            world.run_until(Deferred.fromCoroutine(perform(scenario, env)), PATIENCE)
+            world.run_until(Deferred.fromCoroutine(perform(scenario, env)), SCENARIO_TIMEOUT)
         except (AssertionError, TimedOut, DFSError) as error:
             durability.violated(f"{scenario.line} {scenario.name}: {type(error).__name__}: {error}")
         durability.stop()

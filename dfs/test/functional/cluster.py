@@ -17,9 +17,9 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.test.harness import Cluster
-from dfs.test.harness.processes import PATIENCE, TIMEOUT, end
+from dfs.test.harness.processes import TIMEOUT, WAIT_TIMEOUT, end
 
-__all__ = ["PATIENCE", "QUICK", "TIMEOUT", "RealClusterCase", "end"]
+__all__ = ["WAIT_TIMEOUT", "QUICK", "TIMEOUT", "RealClusterCase", "end"]
 
 QUICK = {
     "DFS_DEAD_AFTER": "4",

@@ -17,7 +17,7 @@ from typing import Any, Self
 from dfs.cli.cluster.config import claim, read
 from dfs.cli.cluster.processes import running_pid
 from dfs.test.harness.fork import COMMAND, in_place
-from dfs.test.harness.processes import PATIENCE, TIMEOUT, Process, end, require, wait
+from dfs.test.harness.processes import TIMEOUT, WAIT_TIMEOUT, Process, end, require, wait
 
 DFS = (sys.executable, "-m", "dfs.cli.entry")
 """The command of this tree, as it starts when it is installed."""
@@ -210,7 +210,7 @@ class Cluster:
         """Wait until there is one."""
         return str(self.until(lambda: self.document("status")["leader"], "a leader"))
 
-    def until(self, condition: Callable[[], Any], what: str, patience: float = PATIENCE) -> Any:
+    def until(self, condition: Callable[[], Any], what: str, patience: float = WAIT_TIMEOUT) -> Any:
         """Ask until the answer is true, and return it.  A failure shows the state of the cluster."""
         return wait(condition, what, patience, situation=self.situation)
 

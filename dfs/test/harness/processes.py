@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-PATIENCE = 60.0
+WAIT_TIMEOUT = 60.0
 """Seconds for a condition to come true."""
 TIMEOUT = 90.0
 """Seconds for a command to end."""
@@ -33,7 +33,7 @@ def pause(seconds: float) -> None:
 def wait(
     condition: Callable[[], Any],
     what: str,
-    patience: float = PATIENCE,
+    patience: float = WAIT_TIMEOUT,
     interval: float = 0.02,
     situation: Callable[[], str] = str,
 ) -> Any:

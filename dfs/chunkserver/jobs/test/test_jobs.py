@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.clock import MAX_FREE_RUN_MS, ClusterClock
-from dfs.chunkserver.jobs.jobs import MOST_HANGING, MOST_JOBS, VERIFY_PATIENCE, JobQueue
+from dfs.chunkserver.jobs.jobs import MOST_HANGING, MOST_JOBS, VERIFY_TIMEOUT, JobQueue
 from dfs.metaserver.leader.grants import VALID_MS
 from dfs.protocol.errors import DeadlinePassed, InternalError, NoSpace
 from dfs.protocol.lineage import Lineage
@@ -65,7 +65,7 @@ class JobsTests(SynchronousTestCase):
         hang none begins; one that ends after all makes room and is not reported again."""
         self.jobs.accept([job(number, number) for number in range(12)], Lineage())
         for _ in range(4):
-            self.clock.advance(VERIFY_PATIENCE)
+            self.clock.advance(VERIFY_TIMEOUT)
         count = MOST_HANGING + 1  # the last two began when one of them was still allowed
         self.assertEqual(self.numbers(), list(range(count)))
         self.assertEqual((self.jobs.hanging, self.jobs.active), (count, 0))

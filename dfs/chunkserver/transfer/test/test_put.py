@@ -24,7 +24,7 @@ from dfs.chunkserver.test.fakes import (
 )
 from dfs.chunkserver.test.streams import FakeConnection, FakeIncoming, FakePool, FakePut
 from dfs.chunkserver.transfer.forward import PENDING_HIGH
-from dfs.chunkserver.transfer.put import GRACE, HIGH, PATIENCE, ChunkPayload, Put, PutServices
+from dfs.chunkserver.transfer.put import GRACE, HIGH, STALL_TIMEOUT, ChunkPayload, Put, PutServices
 from dfs.chunkserver.transfer.put_shard import ShardPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull
@@ -317,7 +317,7 @@ class FlowTests(PutCase):
         put = self.put(0, 0)
         put.block_received(blocks_of(CONTENT)[0])
         self.child(2).stall()
-        self.clock.pump([1.0] * int(PATIENCE))
+        self.clock.pump([1.0] * int(STALL_TIMEOUT))
         self.assertNoResult(put.answer)
         self.clock.pump([1.0, 1.0])
         error = self.failureResultOf(put.answer, QuorumFailed).value
@@ -343,17 +343,17 @@ class FlowTests(PutCase):
         """A sender that stops in the middle does not hold the put for ever (S43)."""
         put = self.put(0, quorum=1)
         put.block_received(blocks_of(CONTENT)[0])
-        self.clock.pump([1.0] * int(PATIENCE + 2))
+        self.clock.pump([1.0] * int(STALL_TIMEOUT + 2))
         self.failureResultOf(put.answer, DeadlinePassed)
         self.assertEqual(self.replicas(), [])
         self.successResultOf(put.finished)
 
     def test_slow_sender(self) -> None:
-        """A sender whose block takes longer than PATIENCE, but comes, is not silent."""
+        """A sender whose block takes longer than STALL_TIMEOUT, but comes, is not silent."""
         put = self.put(0, quorum=1)
         for missing in (3 << 18, 2 << 18, 1 << 18):
             self.stream.missing = missing
-            self.clock.pump([1.0] * int(PATIENCE - 5))
+            self.clock.pump([1.0] * int(STALL_TIMEOUT - 5))
         self.assertNoResult(put.answer)
         self.clock.pump([1.0] * 7)
         self.failureResultOf(put.answer, DeadlinePassed)

@@ -23,7 +23,7 @@ from dfs.chunkserver.test.fakes import (
 )
 from dfs.chunkserver.test.packed import PACK
 from dfs.chunkserver.test.streams import FakeIncoming, FakePool, FakePut
-from dfs.chunkserver.transfer.put import GRACE, PATIENCE, Put, PutServices
+from dfs.chunkserver.transfer.put import GRACE, STALL_TIMEOUT, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull, SyncFailed
@@ -322,28 +322,28 @@ class TroubleTests(BatchCase):
         self.successResultOf(put.finished)
 
     def test_patience_ends(self) -> None:
-        """A child that the quorum needs and that never answers is lost after PATIENCE, and the parts with it."""
+        """A child that the quorum needs and that never answers is lost after STALL_TIMEOUT, and the parts with it."""
         put = self.put(0, 0, quorum=2)
         self.send(put)
-        self.clock.pump([1.0] * int(PATIENCE + 2))
+        self.clock.pump([1.0] * int(STALL_TIMEOUT + 2))
         self.assertEqual(self.failureResultOf(put.answer, QuorumFailed).value.nodes, ("n2",))
         self.successResultOf(put.finished)
 
     def test_disk_hangs(self) -> None:
-        """A disk that does not answer within PATIENCE fails the batch and does not hold its sender (S23)."""
+        """A disk that does not answer within STALL_TIMEOUT fails the batch and does not hold its sender (S23)."""
         self.threads.held = True
         put = self.put(0, quorum=1)
         self.send(put)
-        self.clock.pump([1.0] * int(PATIENCE + 2))
+        self.clock.pump([1.0] * int(STALL_TIMEOUT + 2))
         self.failureResultOf(put.answer, DiskFailed)
         self.successResultOf(put.finished)
         self.assertTrue(put.hangs)
 
     def test_sender_stalls(self) -> None:
-        """A sender that sends nothing for PATIENCE loses its place, however long it says it may take (S43)."""
+        """A sender that sends nothing for STALL_TIMEOUT loses its place, however long it says it may take (S43)."""
         put = self.put(0, 0, quorum=1)
         put.block_received(cut_blocks(memoryview(self.contents[0]), 0)[0])
-        self.clock.pump([1.0] * int(PATIENCE - 1))
+        self.clock.pump([1.0] * int(STALL_TIMEOUT - 1))
         self.assertNoResult(put.answer)
         self.clock.pump([1.0] * 3)
         self.failureResultOf(put.answer, DeadlinePassed)
@@ -351,11 +351,11 @@ class TroubleTests(BatchCase):
         self.assertIsNotNone(self.child(2).aborted)
 
     def test_slow_sender(self) -> None:
-        """A sender whose one block takes longer than PATIENCE, but comes, keeps its place."""
+        """A sender whose one block takes longer than STALL_TIMEOUT, but comes, keeps its place."""
         put = self.put(0, 0, quorum=1)
         for missing in (3 << 16, 2 << 16, 1 << 16):
             self.stream.missing = missing
-            self.clock.pump([1.0] * int(PATIENCE - 5))
+            self.clock.pump([1.0] * int(STALL_TIMEOUT - 5))
         self.assertNoResult(put.answer)
         self.clock.pump([1.0] * 7)
         self.failureResultOf(put.answer, DeadlinePassed)

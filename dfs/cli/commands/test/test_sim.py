@@ -15,7 +15,7 @@ from dfs.cli.parse import parse
 from dfs.simulation.runs.run import Run
 from dfs.test.pieces import ROOT
 
-PATIENCE = 60.0
+RUN_TIMEOUT = 60.0
 """Real seconds, for a machine with much else to do."""
 
 
@@ -67,7 +67,7 @@ class InterruptTests(SynchronousTestCase):
             self.assertIn(b"seed 0", running.stdout.readline())
             os.killpg(running.pid, signal.SIGINT)
             # Both pipes end when the last process that holds them has: no worker is left.
-            _, told = running.communicate(timeout=PATIENCE)
+            _, told = running.communicate(timeout=RUN_TIMEOUT)
             self.assertEqual(running.returncode, 130, told)
         self.assertIn(b"interrupted", told)
         self.assertNotIn(b"Traceback", told)

@@ -45,7 +45,7 @@ from dfs.protocol.errors import FileTooLarge
 T = TypeVar("T")
 
 BATCH, BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
-POLL, QUIET, PATIENCE = 1.0, 10.0, 900.0
+POLL, QUIET, WAIT_TIMEOUT = 1.0, 10.0, 900.0
 """Seconds between two looks, until a wait is explained, and until it is given up."""
 
 MOVER_NOTE = "mover "
@@ -289,14 +289,14 @@ class BucketMove:
     async def _after_full_disks(self) -> None:
         if self._progress or self._full_since is None:
             self._full_since = self._reactor.seconds()
-        elif self._reactor.seconds() - self._full_since > PATIENCE:
+        elif self._reactor.seconds() - self._full_since > WAIT_TIMEOUT:
             raise ClusterFull("the disks stay full", TOO_FULL)
         await pause(self._reactor, POLL)
 
     async def _wait(self, lacking: Callable[[], Awaitable[str]]) -> None:
         began, told = self._reactor.seconds(), ""
         while what := await lacking():
-            if (waited := self._reactor.seconds() - began) > PATIENCE:
+            if (waited := self._reactor.seconds() - began) > WAIT_TIMEOUT:
                 kind = ClusterFull if what == FOR_ROOM else Unavailable
                 raise kind(f"the move has waited in vain for {what}", "see `dfs status`, and run this again")
             if waited > QUIET and what != told:

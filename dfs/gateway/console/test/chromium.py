@@ -9,7 +9,7 @@ from pathlib import Path
 
 from playwright.sync_api import expect, sync_playwright
 
-from dfs.test.functional.cluster import PATIENCE
+from dfs.test.functional.cluster import WAIT_TIMEOUT
 from dfs.test.functional.served import ServeCase
 from dfs.test.pieces import ROOT
 
@@ -53,7 +53,7 @@ class BrowserCase(ServeCase):
         names = f"--host-resolver-rules=MAP *.{WEBSITES} {self.address(1)}, MAP * ~NOTFOUND, EXCLUDE 127.*"
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=[*FLAGS, names])
         self.addCleanup(browser.close)
-        expect.set_options(timeout=1000 * PATIENCE)
+        expect.set_options(timeout=1000 * WAIT_TIMEOUT)
         self.page = page = browser.new_page(viewport={"width": 1200, "height": 700})
         self.problems = problems = []
         page.on("pageerror", lambda error: problems.append(error.stack))

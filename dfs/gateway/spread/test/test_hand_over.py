@@ -21,7 +21,7 @@ from dfs.gateway.spread.test.test_sharing import ledgers
 from dfs.runtime.ledger import Column
 from dfs.runtime.reactors import Loop, SharedReactor
 
-PATIENCE = 30.0
+WAIT_TIMEOUT = 30.0
 
 
 class Process:
@@ -89,7 +89,7 @@ class HandOverTests(SynchronousTestCase):
 
     def finish(self, step):
         """Turn the loops until this step on a client's socket does not have to wait."""
-        end = time.monotonic() + PATIENCE
+        end = time.monotonic() + WAIT_TIMEOUT
         while time.monotonic() < end:
             self.turn()
             with contextlib.suppress(BlockingIOError, ssl.SSLWantReadError):

@@ -38,7 +38,7 @@ class MoveCase(GatewayCase):
     def setUp(self):
         super().setUp()
         self.minio, self.do = FakeMinio(), self.cluster.run
-        self.patch(move, "PATIENCE", 5.0)
+        self.patch(move, "WAIT_TIMEOUT", 5.0)
 
     def bring(self, move=True, confirm=None, **flags):
         self.told, self.minio.is_dead = Told(), False
