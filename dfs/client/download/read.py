@@ -11,7 +11,7 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.client.context import Context
-from dfs.client.context.patience import Patience
+from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.destination import Destination, MemoryDestination
 from dfs.client.download.chunk_map import file_gone
 from dfs.client.download.fetch import Fetch, Tries
@@ -38,19 +38,19 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
     listed, renewed = wanted.chunk.grant, context.renewed.get(wanted.file_id)
     if listed and renewed and renewed.expires_ms >= listed.expires_ms:
         wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
-    patience = Patience(context, FIRST_PAUSE)
-    tries, rounds = Tries(patience.moved), 0
+    budget = RetryBudget(context, FIRST_PAUSE)
+    tries, rounds = Tries(budget.moved), 0
     while True:
         stripe = wanted.chunk.stripe
         fetch = ShardFetch(context, wanted, stripe, tries) if stripe else Fetch(context, wanted, tries, tries.moved)
         if await fetch.run(destination):
             break
         rounds += 1
-        _judge(context, wanted, tries, patience, rounds)
-        await patience.pause()
+        _judge(context, wanted, tries, budget, rounds)
+        await budget.pause()
         chunk = await _look_up(context, wanted, tries)
         if (chunk.stripe and chunk.stripe.scheme) != (stripe and stripe.scheme):
-            tries, rounds = Tries(patience.moved), 0
+            tries, rounds = Tries(budget.moved), 0
         wanted = evolve(wanted, chunk=chunk)
     if meter is not None:
         meter.advance(wanted.length)
@@ -64,13 +64,13 @@ async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
     return destination.data
 
 
-def _judge(context: Context, wanted: ChunkRange, tries: Tries, patience: Patience, rounds: int) -> None:
+def _judge(context: Context, wanted: ChunkRange, tries: Tries, budget: RetryBudget, rounds: int) -> None:
     """Raise ChunkUnreadable when there is no sense in another round."""
     tried = sorted(tries.failed.items())
     unreachable = any(not isinstance(error, ReplicaCorrupt | ReplicaNotFound) for _, error in tried)
     all_bad = bool(tried) and not unreachable and rounds >= ROUNDS_OF_CORRUPTION
     where = "; ".join(f"{node}: {str(error) or type(error).__name__}" for node, error in tried) or NONE_IS_SOUND
-    if not patience.is_over(where) and not all_bad:
+    if not budget.is_over(where) and not all_bad:
         return
     chunk = wanted.chunk
     if unreachable and (lost := context.mtu_error(each.address for each in chunk.holders)):

@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
-from dfs.client.context.patience import Patience
+from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
 from dfs.client.small.batch import BatchPlacement, BegunUpload, as_many, put_batch
@@ -218,14 +218,14 @@ class SharedRequests:
 
     async def delete(self, file: GetFile) -> FileInfo:
         """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers."""
-        patience = Patience(self.context)
+        budget = RetryBudget(self.context)
         while isinstance(outcome := await self._deletes.add(file), Refusal):
             error = error_of(outcome)
             if error.advice is Advice.FAIL:
                 raise error
-            if patience.is_over(error):
-                raise Unavailable(f"no progress for {patience.lasted:.0f} s: {error.message}", "check `dfs status`")
-            await patience.pause()
+            if budget.is_over(error):
+                raise Unavailable(f"no progress for {budget.lasted:.0f} s: {error.message}", "check `dfs status`")
+            await budget.pause()
         return outcome
 
     async def open(self, file: GetFile) -> OpenedFile:

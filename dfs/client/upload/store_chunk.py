@@ -20,7 +20,7 @@ from twisted.logger import Logger
 from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
 from dfs.client.context.context import LARGE
-from dfs.client.context.patience import Patience
+from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.errors import LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.progress import Meter
 from dfs.client.upload.placements import PlacementsAhead
@@ -115,7 +115,7 @@ class ChunkUploader:
         self._scheme = scheme
         self._placements = PlacementsAhead(context, granted, count, scheme)
         self._servers = KnownServers(context)
-        self._trying: dict[int, Patience] = {}  # by chunk, for those that are on their way
+        self._trying: dict[int, RetryBudget] = {}  # by chunk, for those that are on their way
         if context.shared_memory is not None and granted.placements:
             context.shared_memory.is_offered = granted.is_beside
 
@@ -138,9 +138,9 @@ class ChunkUploader:
             await self._verify(body, known)
             self._meter.skip(body.length)
             return Stored(known.sha256, 0, body.length, False)
-        patience = self._trying[body.index] = Patience(self._context)
+        budget = self._trying[body.index] = RetryBudget(self._context)
         try:
-            stored = await self._store_new(body, placement, patience, shards_sent)
+            stored = await self._store_new(body, placement, budget, shards_sent)
         finally:
             del self._trying[body.index]
         for other in self._trying.values():
@@ -148,7 +148,7 @@ class ChunkUploader:
         return stored
 
     async def _store_new(
-        self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
+        self, body: ChunkBody, placement: Placement, budget: RetryBudget, shards_sent: Callable[[], None]
     ) -> Stored:
         wants_near = body.length >= LARGE and placement.scheme is None
         for _ in range(1 + wants_near):  # another placement may name a server whose distance is not known
@@ -161,14 +161,14 @@ class ChunkUploader:
         shared = self._context.shared_memory
         is_new = placement.committed is None
         if shared is None or not is_new or (slot := shared.take(slot_length(body.length, placement.scheme))) is None:
-            return await self._send_until_stored(body, placement, patience, shards_sent)
+            return await self._send_until_stored(body, placement, budget, shards_sent)
         is_done = False
         try:
             body = moved = await self._context.runtime.threads.run(move, body, slot)
             if stored := await self._store_shared(moved, placement):
                 is_done = True
                 return stored
-            return await self._send_until_stored(body, placement, patience, lambda: None)
+            return await self._send_until_stored(body, placement, budget, lambda: None)
         finally:
             shared.give_back(slot, is_done)
 
@@ -190,7 +190,7 @@ class ChunkUploader:
         return Stored(chunk.sha256, body.length, 0, is_degraded)
 
     async def _send_until_stored(
-        self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
+        self, body: ChunkBody, placement: Placement, budget: RetryBudget, shards_sent: Callable[[], None]
     ) -> Stored:
         avoid: deque[str] = deque(maxlen=AVOIDED)
         while placement.committed is None:
@@ -199,11 +199,11 @@ class ChunkUploader:
                     return Stored(await self._put_shards(placement, body, shards_sent), body.length, 0, False)
                 written = await self._put(placement, body, may_leave=not avoid)
             except DFSError as error:
-                self._judge(error, placement, patience)
+                self._judge(error, placement, budget)
                 guilty = self._guilty(placement, error)
                 self._servers.failed(guilty)
                 avoid.extend(name for name in guilty if name not in avoid)
-                await patience.pause()
+                await budget.pause()
                 placement = await self._replace(placement, avoid)
             else:
                 self._servers.failed(written.dropped)
@@ -224,15 +224,15 @@ class ChunkUploader:
                 "upload it again",
             )
 
-    def _judge(self, error: DFSError, placement: Placement, patience: Patience) -> None:
+    def _judge(self, error: DFSError, placement: Placement, budget: RetryBudget) -> None:
         """Raise if another placement cannot fix the error, or if the patience has run out."""
         if isinstance(error, FINAL):
             raise error
-        if patience.is_over(error):
+        if budget.is_over(error):
             index = placement.index
             mtu_error = self._context.mtu_error(target.address for target in placement.targets)
             raise mtu_error or Unavailable(
-                f"no progress for {patience.lasted:.0f} s; chunk {index} could not be stored: {error.message}",
+                f"no progress for {budget.lasted:.0f} s; chunk {index} could not be stored: {error.message}",
                 "check `dfs status`, then run the same command again: it resumes, unless it reads a stream",
                 error.nodes,
             ) from error

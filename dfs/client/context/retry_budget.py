@@ -13,7 +13,7 @@ from dfs.runtime.backoff import full_jitter
 LONGEST_PAUSE = 2.0
 
 
-class Patience:
+class RetryBudget:
     """Of one thing that is tried until it works, or until it has failed for ``context.patience`` seconds.
 
     The seconds since the first failure count, but those in which bytes moved.  So a slow link with interruptions is
