@@ -26,7 +26,7 @@ from jobs import Done, Job, run_jobs
 from planted import judge
 from trials import BUILD, ROOT, Outcome, import_product
 
-MOST_FAILED_TWICE = 5
+MAX_FAILED_TWICE = 5
 """After so many tests have failed alone too, no more are run again: the run has failed, and each may take minutes."""
 DEAREST = 10
 """So many tests are printed with their CPU time, if it is a second or more."""
@@ -87,7 +87,7 @@ def run_again(failed: Sequence[Done]) -> list[Done]:
     final, failed_twice = [], 0
     for first in failed:
         assert first.job.again is not None
-        if failed_twice < MOST_FAILED_TWICE:
+        if failed_twice < MAX_FAILED_TWICE:
             (second,) = run_jobs([replace(first.job, run=first.job.again)])
             if all(line.outcome == "passed" for line in second.outcomes):
                 logs = BUILD.relative_to(ROOT) / "trial" / first.outcomes[0].test

@@ -22,7 +22,7 @@ from dfs.simulation.history.files import Kind, Operation, Outcome
 from dfs.simulation.history.linearizability import Verdict, explain
 
 CRASH = re.compile(r"Traceback|killed by '(?!Killed')")
-MOST_UNKNOWN = 0.1
+MAX_UNKNOWN = 0.1
 MARKER = "marker"
 PUTS = (Act.PUT, Act.PUT_LOCKED, Act.PUT_PARTS)
 CHANGES = (*PUTS, Act.MARK, Act.ERASE)
@@ -94,7 +94,7 @@ def unavailable(entries: Sequence[Entry]) -> list[str]:
     """Faults excuse an error, but not so many that the clients were hardly served.  They wait and repeat."""
     outcomes = Counter(each.outcome for each in entries if each.client != READ_BACK)
     unknown, total = outcomes[Outcome.UNKNOWN], outcomes.total()
-    return [f"{unknown} of {total} operations failed"] if unknown > MOST_UNKNOWN * total else []
+    return [f"{unknown} of {total} operations failed"] if unknown > MAX_UNKNOWN * total else []
 
 
 def tracebacks(name: str, log: str) -> list[str]:

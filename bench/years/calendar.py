@@ -129,7 +129,7 @@ def install(folder: str) -> None:
 
     ControlConnections.cluster_time_ms = cluster_time_ms  # type: ignore[method-assign, assignment]
     machine.MAX_IDLE_MS = 1000 * DAY * 1000
-    ended.SECONDS = SHORT_PERIOD
+    ended.REMEMBER_SECONDS = SHORT_PERIOD
     inventories.EVERY = SHORT_PERIOD
     leadership.JOBS["calendar"] = 0.1, obey
     _shrink_caches()

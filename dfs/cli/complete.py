@@ -18,7 +18,7 @@ from dfs.cli.table import ROWS, Row, load
 if TYPE_CHECKING:
     from dfs.client.api import Client
 
-MOST = 200
+MAX_COMPLETIONS = 200
 """Names of the cluster that are offered."""
 
 COMPLETION_TIMEOUT = 1.0
@@ -111,5 +111,5 @@ async def collect(client: Client, typed: str, found: list[str]) -> None:
     """One level of names."""
     async for entry in client.level(typed):
         found.append(entry.name)
-        if len(found) == MOST:
+        if len(found) == MAX_COMPLETIONS:
             return

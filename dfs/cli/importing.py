@@ -22,7 +22,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
-MOST_NAMED = 20  # differences; --json has all
+MAX_NAMED = 20  # differences; --json has all
 DIFFERENCES = {"missing": "is not here yet", "different": "differs", "extra": "is no longer at the source"}
 
 
@@ -42,7 +42,7 @@ class ImportPrinter(Printer, ImportObserver):
 
     def differs(self, found: Mismatch) -> None:
         self.tally.counts["named"] += 1
-        if self.as_json or self.tally.counts["named"] <= MOST_NAMED:
+        if self.as_json or self.tally.counts["named"] <= MAX_NAMED:
             self.say(f"{found.name} {DIFFERENCES[found.kind]}", difference=found.kind, name=found.name)
 
 

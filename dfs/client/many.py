@@ -51,7 +51,7 @@ from dfs.runtime.locks import Lock
 READ_AHEAD = 16
 """Local files read by one call on a thread."""
 
-MOST_HELD = 1 << 20
+MAX_HELD_BYTES = 1 << 20
 """Bytes up to which a local file counts as small: it is read whole, and uploaded beside others."""
 
 
@@ -85,7 +85,7 @@ def read_files(disk: IDisk, pairs: Sequence[Pair]) -> list[LocalFile]:
 def _read(disk: IDisk, pair: Pair) -> LocalFile:
     try:
         before = disk.stat(pair.path)
-        if before.length > MOST_HELD:
+        if before.length > MAX_HELD_BYTES:
             return LocalFile(pair, None, None)
         file = disk.open(pair.path, writable=False)
         try:

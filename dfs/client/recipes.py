@@ -28,7 +28,7 @@ _log = Logger()
 REST = 1.0  # seconds between two rounds, unless somebody waits
 AT_ONCE = 16
 CROWDED = 64  # waiting names from which callers are slowed down
-MOST_WAITING = 1024
+MAX_WAITING = 1024
 RECIPE_TIMEOUT = (
     5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
 )
@@ -68,7 +68,7 @@ class RecipeQueue:
         if len(self._names) >= CROWDED:
             self._rested.open()
             await self._wait(self._room, RECIPE_TIMEOUT)
-        if len(self._names) >= MOST_WAITING:
+        if len(self._names) >= MAX_WAITING:
             _log.warn("the recipe of {name!r} is not stored: the cluster is too slow", name=name)
             return
         self._names[name] = None

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dfs.disk.errors import DiskError
 from dfs.disk.real import PAGE, OpenFiles, RealDisk, RealFile, rest_of, translated
 
-LEAST = 256 << 10
+MIN_DIRECT_BYTES = 256 << 10
 BUFFER = 2 << 20
 KEPT = 4  # buffers, of which a write needs one
 
@@ -64,7 +64,7 @@ class PageWriter:
     :ivar is_refused: the file system does not take O_DIRECT, or not for pages.
     """
 
-    def __init__(self, least: int = LEAST) -> None:
+    def __init__(self, least: int = MIN_DIRECT_BYTES) -> None:
         self._least = least
         self.is_refused = not hasattr(os, "O_DIRECT")
         self._buffers: deque[memoryview] = deque(maxlen=KEPT)  # those that no write uses now
@@ -130,7 +130,7 @@ class DirectFile(RealFile):
 class DirectDisk(RealDisk):
     """A disk whose files can use direct I/O.  All of them must be on one file system."""
 
-    def __init__(self, files: OpenFiles | None = None, least: int = LEAST) -> None:
+    def __init__(self, files: OpenFiles | None = None, least: int = MIN_DIRECT_BYTES) -> None:
         super().__init__(files)
         self.pages = PageWriter(least)
 

@@ -17,7 +17,7 @@ import sys
 
 SAFE = (0xEF53, 0x58465342)  # linux/magic.h: ext4, XFS
 FIRST_KERNEL = (5, 17)
-MOST_DIRTY = 256 << 20  # bytes; a spinning disk writes them in two seconds
+MAX_DIRTY = 256 << 20  # bytes; a spinning disk writes them in two seconds
 MEMINFO = "/proc/meminfo"
 WRITE_AND_WAIT = 7  # all three flags of sync_file_range(2)
 REFUSED = (errno.ENOSYS, errno.EPERM)  # a sandbox does not allow the call
@@ -41,7 +41,7 @@ def is_quick() -> bool:
             found = re.search(rb"^Dirty: +([0-9]+) kB", file.read(), re.MULTILINE)
     except OSError:  # a sandbox hides the file, or no descriptor is left
         return False
-    return found is not None and int(found[1]) << 10 <= MOST_DIRTY
+    return found is not None and int(found[1]) << 10 <= MAX_DIRTY
 
 
 def sync(descriptor: int) -> bool:

@@ -35,7 +35,7 @@ _log = Logger()
 DAMAGED = "DAMAGED"
 ASIDE = "tables.damaged"
 REPLAYS = "tables.replays"
-MOST_REPLAYS, WEEK = 3, 7 * 86_400
+MAX_REPLAYS, WEEK = 3, 7 * 86_400
 MAX_REASON = 1000
 SLICE = 1000
 
@@ -77,14 +77,14 @@ def recent_replays(disk: IDisk, folder: str, now: float) -> list[int]:
     if not disk.exists(f"{folder}/{REPLAYS}"):
         return []
     with closing(disk.open(f"{folder}/{REPLAYS}", writable=False)) as file:
-        content = file.pread(8 * MOST_REPLAYS, 0)
+        content = file.pread(8 * MAX_REPLAYS, 0)
     times = (int.from_bytes(content[at : at + 8], "big", signed=True) for at in range(0, len(content), 8))
     return [each for each in times if abs(now - each) < WEEK]
 
 
 def note_replay(disk: IDisk, folder: str, now: float) -> None:
     """Record that `dfs serve` gives the member the tables of a backup by itself.  Raises DiskError."""
-    times = [*recent_replays(disk, folder, now), int(now)][-MOST_REPLAYS:]
+    times = [*recent_replays(disk, folder, now), int(now)][-MAX_REPLAYS:]
     with closing(disk.open(f"{folder}/{REPLAYS}", create=True)) as file:
         file.pwrite([each.to_bytes(8, "big", signed=True) for each in times], 0)
         file.truncate(8 * len(times))

@@ -29,7 +29,7 @@ REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode,
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
 FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42  # these get no answer
 INVALIDATE_INODE, INVALIDATE_ENTRY = 2, 3
-MOST_INODES = 200_000  # beyond these the kernel is asked to forget files
+MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
 STORE_EVERY = 1.0  # seconds between two rounds of what is stored without a request
 STORES = 32  # of such a round, at once
 SIGNAL_POLL = 0.25  # seconds between two looks at the signals of an interrupted caller
@@ -49,7 +49,7 @@ class Channel:
         self._running: dict[int, Request] = {}
         self._invalidating = Lock()
         self._buffer: memoryview | None = None
-        self._evict_at = MOST_INODES
+        self._evict_at = MAX_INODES
         self._is_stopping = self._is_unmounted = False
         self._rest: Deferred[None] = succeed(None)
 
@@ -233,4 +233,4 @@ class Channel:
                 name = inode.dentry.part.encode()
                 notices.append(pack("=QI4x", inode.dentry.parent.number, len(name)) + name + b"\0")
         await self._notify(INVALIDATE_ENTRY, notices)
-        self._evict_at = MOST_INODES if notices else len(known) + 100
+        self._evict_at = MAX_INODES if notices else len(known) + 100

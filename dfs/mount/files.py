@@ -44,7 +44,7 @@ from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 
 LARGEST_FILE = 1 << 43
-MOST_WRITERS = 64  # processes that are told apart for one file
+MAX_WRITERS = 64  # processes that are told apart for one file
 IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
@@ -278,7 +278,7 @@ class Files:
         self._inodes.edited(file.inode, modified=True)
         if thread != file.thread and thread not in file.writers:
             file.thread = thread
-            file.writers.add(process_of(thread) if thread and len(file.writers) < MOST_WRITERS else UNKNOWN)
+            file.writers.add(process_of(thread) if thread and len(file.writers) < MAX_WRITERS else UNKNOWN)
 
     @asynccontextmanager
     async def _changing(self, file: OpenFile, may_retry: bool = True) -> AsyncIterator[None]:

@@ -40,7 +40,7 @@ PAGE = os.sysconf("SC_PAGE_SIZE")
 
 # Ranges of st_ino above those of file ids.  All stay below 2**53, which JavaScript can still tell apart.
 HASHED, SPARE = 1 << 51, 1 << 52
-MOST_PASSED_ON = 1024
+MAX_PASSED_ON = 1024
 
 
 def refusal(number: int) -> OSError:
@@ -266,7 +266,7 @@ class Inodes:
             serial = 0
         if serial:
             self._passed_on[key] = serial, self.reactor.seconds()
-            if len(self._passed_on) > MOST_PASSED_ON:
+            if len(self._passed_on) > MAX_PASSED_ON:
                 del self._passed_on[next(iter(self._passed_on))]
         return serial
 

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from dfs.mount.inodes import refusal
 
-MOST_LOCKS = 4096  # ranges of one file
+MAX_LOCKS = 4096  # ranges of one file
 
 
 @frozen
@@ -56,7 +56,7 @@ class Locks:
 
     def take(self, file: Hashable, lock: Lock, wait: bool) -> Deferred[None]:
         """Fires when the lock is held; cancelling it ends the wait.  Raises EAGAIN, EDEADLK or ENOLCK."""
-        if len(self._held.get(file, ())) >= MOST_LOCKS:
+        if len(self._held.get(file, ())) >= MAX_LOCKS:
             raise refusal(errno.ENOLCK)
         if not any(self.conflicts(file, lock)):
             self._add(file, lock)

@@ -204,10 +204,10 @@ READ_FROM: Setting[str] = Setting(
     "leader",
     "Which metadata servers answer reads: leader or any. Either way a read sees every acknowledged change.",
 )
-LEAST_GATEWAY_MEMORY = 48 << 20
+MIN_GATEWAY_MEMORY = 48 << 20
 GATEWAY_MEMORY: Setting[int] = Setting(
     "DFS_GATEWAY_MEMORY",
-    size(LEAST_GATEWAY_MEMORY, 1 << 40),
+    size(MIN_GATEWAY_MEMORY, 1 << 40),
     "512MiB",
     "Most memory that all transfers of a gateway hold together, besides a reserve of 8 MiB for short uploads.",
 )

@@ -34,7 +34,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
-from dfs.metaserver.damaged_tables import MOST_REPLAYS, note_replay, recent_replays, take_tables
+from dfs.metaserver.damaged_tables import MAX_REPLAYS, note_replay, recent_replays, take_tables
 from dfs.metaserver.lineage_file import read_member
 from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
@@ -221,8 +221,8 @@ async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: C
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
-        if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MOST_REPLAYS:
-            raise CommandFailed(f"the damage came {MOST_REPLAYS} times in a week, so the disk or the memory fails")
+        if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MAX_REPLAYS:
+            raise CommandFailed(f"the damage came {MAX_REPLAYS} times in a week, so the disk or the memory fails")
         await lists.reach(cluster.chunk_servers, (), may_find_none=False)
         search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
         folder, _, wall_ms = await _load_newest(search, Bases(), cluster, target, log)

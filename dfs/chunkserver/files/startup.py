@@ -38,7 +38,7 @@ SLICE = 256
 FOLDERS = 16
 """Folders gone through, or synced, by one call at most."""
 
-MOST_UNREADABLE = 8
+MAX_UNREADABLE = 8
 """Files with media errors that a start puts up with; more tell of the disk, and the start is refused."""
 
 

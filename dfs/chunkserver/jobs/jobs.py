@@ -7,7 +7,7 @@ entry that leaked.
 A copy that has sent its bytes makes way for the next job while its target gathers others for one sync.
 
 A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its patience, and its
-place goes to the next.  The thread cannot be stopped: with MOST_HANGING of them no further job begins.
+place goes to the next.  The thread cannot be stopped: with MAX_HANGING of them no further job begins.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from dfs.protocol.values import NodeNumber
 
 _log = Logger()
 
-MOST_JOBS = 1000
+MAX_ACCEPTED_JOBS = 1000
 """Jobs queued, running or not yet reported; more are not accepted, and metadata gives them again."""
 
 JOB_TIMEOUT = 60.0
@@ -37,10 +37,10 @@ SLOWEST = 1 << 20
 VERIFY_TIMEOUT = 300.0
 """Seconds that the reading of a replica may take: its order does not name the length."""
 
-MOST_HANGING = 4
+MAX_HANGING = 4
 """Jobs that were given up and still hang, above which none begins."""
 
-MOST_SENT = 32
+MAX_WAITING_COPIES = 32
 """Copies that wait for their targets without taking a place."""
 
 FEW = 2
@@ -109,7 +109,7 @@ class JobQueue:
         """
         known = {key_of(job) for job, _ in self._queue} | set(self._running) | set(self._results) | set(self._hanging)
         for job in jobs:
-            if key_of(job) not in known and len(known) < MOST_JOBS:
+            if key_of(job) not in known and len(known) < MAX_ACCEPTED_JOBS:
                 known.add(key_of(job))
                 self._queue.append((job, issuer))
         self._next()
@@ -121,7 +121,7 @@ class JobQueue:
 
     def sent(self, job: Job) -> None:
         """The job only waits for its target from now on."""
-        if key_of(job) in self._running and len(self._sent) < MOST_SENT:
+        if key_of(job) in self._running and len(self._sent) < MAX_WAITING_COPIES:
             self._sent.add(key_of(job))
             self._next()
 
@@ -137,7 +137,7 @@ class JobQueue:
         while (
             self._queue
             and len(self._running) - len(self._sent) < self._at_once
-            and len(self._hanging) < MOST_HANGING
+            and len(self._hanging) < MAX_HANGING
             and not self._stopped
         ):
             job, issuer = self._queue.popleft()

@@ -31,7 +31,7 @@ SILENCE = 10.0
 SPARE = 24
 """Places of a page that are kept for generations of its last chunk."""
 
-MOST_PAGES = 2
+MAX_PAGES = 2
 """Pages made at once."""
 
 ENDING = 0.5
@@ -95,7 +95,7 @@ class RebuildRequests:
         """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""
         if not 0 < request.limit <= MAX_REPLICA_PAGE:
             raise BadRequest(f"a page must have 1 to {MAX_REPLICA_PAGE} replicas")
-        if self._pages >= MOST_PAGES:
+        if self._pages >= MAX_PAGES:
             raise Busy(f"{self._node} is busy listing its replicas for another client")
         self._pages += 1
         try:

@@ -27,7 +27,7 @@ from dfs.protocol.messages import (
 
 _log = Logger()
 
-MOST = 256
+MAX_COMMITS = 256
 """Commits in one request."""
 
 WAITING = 4096
@@ -94,7 +94,7 @@ class CommitBatcher:
             self._sending = False
 
     async def _send_commits(self) -> None:
-        batch = [self._commits.popleft() for _ in range(min(MOST, len(self._commits)))]
+        batch = [self._commits.popleft() for _ in range(min(MAX_COMMITS, len(self._commits)))]
         try:
             answer = await self._call(CommitChunks(tuple(commit for commit, _ in batch)))
             if not isinstance(answer, CommitOutcomes) or len(answer.outcomes) != len(batch):
@@ -107,7 +107,7 @@ class CommitBatcher:
             done.callback(outcome)
 
     async def _send_adds(self) -> None:
-        batch = [self._adds.popleft() for _ in range(min(MOST, len(self._adds)))]
+        batch = [self._adds.popleft() for _ in range(min(MAX_COMMITS, len(self._adds)))]
         try:
             await self._call(AddReplicas(tuple(batch)))
         except Exception as error:  # noqa: BLE001 - as above

@@ -3,7 +3,7 @@
 - *Whole at the second look*, through a new descriptor: it stays.  What a bad cable spoiled is not the disk's.
 - *Corrupt*: it goes to the quarantine.
 - *Unreadable* (a media error): it goes to the quarantine as well, and the disk is not given up for one bad sector.
-  More than MOST_UNREADABLE since the start tell of the disk, not of replicas: then they stay where they are and are
+  More than MAX_UNREADABLE since the start tell of the disk, not of replicas: then they stay where they are and are
   only removed from the list, until the disk reads them again, and the node reports that its disk is in trouble.
 - *Missing*: somebody else removed its file; it is removed from the list.
 
@@ -44,7 +44,7 @@ from dfs.protocol.values import ChunkRef, FileId, Generation, chunk_id
 
 _log = Logger()
 
-MOST_UNREADABLE = 8
+MAX_UNREADABLE = 8
 """Unreadable replicas since the start that are set aside; with more the disk is in trouble."""
 
 SLOW = 10.0
@@ -60,7 +60,7 @@ PROBATION, SAMPLE = 8, 16
 """Of shards that replace lost ones so many are read back after a start, and then one in so many.  Reading all would
 halve the speed at which a new disk is filled."""
 
-MOST_FILES = 65_536
+MAX_UNREADABLE_FILES = 65_536
 """Unreadable files remembered, some 20 MB; what else was left where it is is found by the next start."""
 
 
@@ -90,7 +90,7 @@ class UnreadableFiles:
 
     def add(self, path: str) -> None:
         """Remember an unreadable file, which is out of the index but stays in place."""
-        if len(self.paths) < MOST_FILES:
+        if len(self.paths) < MAX_UNREADABLE_FILES:
             self.paths[path] = None
         elif path not in self.paths:
             self._has_forgotten = True
@@ -101,10 +101,10 @@ class UnreadableFiles:
         for path, reason in scanned.unreadable:
             _log.error("{path} cannot be read and stays where it is: {reason}", path=path, reason=reason)
             self.add(path)
-        if len(self.paths) > startup.MOST_UNREADABLE:
+        if len(self.paths) > startup.MAX_UNREADABLE:
             path, reason = scanned.unreadable[-1]
             raise RefusedStart(
-                f"on the disk of {self._disk.layout.root} more than {startup.MOST_UNREADABLE} files cannot be read "
+                f"on the disk of {self._disk.layout.root} more than {startup.MAX_UNREADABLE} files cannot be read "
                 f"({path}: {reason}): check the disk and its connection, then start again"
             )
 
@@ -243,7 +243,7 @@ class DamageCheck:
                 if place is not None:
                     self._packed.doubted.add(place.segment)
                     await self._packed.abandon(place.segment)
-            elif self.unreadable > MOST_UNREADABLE:
+            elif self.unreadable > MAX_UNREADABLE:
                 self._leave(ref, place, length)
             else:
                 await self.set_aside(ref, place, length, damage.kind.name.lower())

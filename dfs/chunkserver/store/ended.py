@@ -13,8 +13,8 @@ from twisted.internet.interfaces import IReactorTime
 from dfs.erasing.proofs import Order
 from dfs.protocol.values import FileId, Generation, may_delete
 
-SECONDS = 900.0  # for which TCP repeats what it could not deliver
-MOST = 20_000
+REMEMBER_SECONDS = 900.0  # for which TCP repeats what it could not deliver
+MAX_ORDERS = 20_000
 
 
 class EndedFiles:
@@ -25,13 +25,13 @@ class EndedFiles:
     def note(self, file_id: FileId, bound: Generation, order: Order) -> None:
         """A signed order deletes the file's generations up to ``bound``."""
         now = self._clock.seconds()
-        self._orders[file_id] = bound, now + SECONDS, order
+        self._orders[file_id] = bound, now + REMEMBER_SECONDS, order
         self._orders.move_to_end(file_id)
 
         # A full table takes megabytes for each disk, so the expired orders do not wait for that.
         while self._orders:
             _, expires, _ = next(iter(self._orders.values()))
-            if now < expires and len(self._orders) <= MOST:
+            if now < expires and len(self._orders) <= MAX_ORDERS:
                 break
             self._orders.popitem(last=False)
 

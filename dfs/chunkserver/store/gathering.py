@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from dfs.chunkserver.store.group_sync import GroupSync
 
-MOST = 32  # replicas that go on at once
+MAX_GROUP_SIZE = 32  # replicas that go on at once
 QUIET = 1.0  # seconds without another replica after which they go on
 LONGEST = 3.0  # seconds that the first of them waits at most
 MEMORY = 6.0  # seconds after the last overlap for which replicas are gathered
@@ -64,7 +64,7 @@ class Gathering:
         else:
             self._timer.cancel()
         self._waiting.append(turn := Deferred[None]())
-        wait = 0.0 if len(self._waiting) >= MOST else max(0.0, min(QUIET, self._first + LONGEST - now))
+        wait = 0.0 if len(self._waiting) >= MAX_GROUP_SIZE else max(0.0, min(QUIET, self._first + LONGEST - now))
         self._timer = self._clock.callLater(wait, self._go)
         return turn
 

@@ -34,13 +34,13 @@ from dfs.protocol.values import ChunkRef, FileId, Generation
 
 _log = Logger()
 
-LEAST = 5000  # fewer replicas are read within moments, and are checked by that
+MIN_REPLICAS = 5000  # fewer replicas are read within moments, and are checked by that
 LISTED = 20_000  # with fewer files a start lists the folders all the same, and so sees what was changed by hand
 INTERVAL = 10.0  # seconds between two batches
-LEAST_LOG = 256 << 10  # bytes of batches after which a snapshot is due; one for each replica if that is more
-MOST_CHANGES = 4 << 20  # bytes of one batch
+MIN_LOG_BYTES = 256 << 10  # bytes of batches after which a snapshot is due; one for each replica if that is more
+MAX_BATCH_BYTES = 4 << 20  # bytes of one batch
 MAX_CHANGED_SEGMENTS = 4096  # of one batch, whose rows are encoded on the reactor
-MOST_MARKERS = 100_000  # with more, an index that cannot be written is given up
+MAX_MARKERS = 100_000  # with more, an index that cannot be written is given up
 _SAVE, _HEAD = (ChunkRef(FileId(0), at, Generation(0)) for at in (0, 1))  # locks: of a whole save, of the file's head
 
 
@@ -142,7 +142,7 @@ class SavedIndex:
     def _changed(self, change: bytes) -> None:
         if self._changes is not None:
             self._changes += bytes((len(change),)) + change
-            if len(self._changes) > MOST_CHANGES:
+            if len(self._changes) > MAX_BATCH_BYTES:
                 self._changes = None
 
     def _segment_changed(self, number: int) -> None:
@@ -156,7 +156,7 @@ class SavedIndex:
     async def save(self) -> None:
         """Does nothing for few replicas, or if nothing has changed.  Raises DFSError."""
         disk = self._disk
-        if disk.failure or not (self.is_marking or len(self._index) >= LEAST):
+        if disk.failure or not (self.is_marking or len(self._index) >= MIN_REPLICAS):
             return
         async with self._locks.hold(_SAVE):
             if not self.is_marking:
@@ -169,7 +169,7 @@ class SavedIndex:
                 await self._save()
             except DFSError:
                 self._is_due = True
-                if len(self._markers) > MOST_MARKERS:
+                if len(self._markers) > MAX_MARKERS:
                     await self._give_up()
                 raise
 
@@ -179,7 +179,7 @@ class SavedIndex:
 
     async def _save(self) -> None:
         disk = self._disk
-        if self._changes is None or self._end - self._base + len(self._changes) > max(LEAST_LOG, len(self._index)):
+        if self._changes is None or self._end - self._base + len(self._changes) > max(MIN_LOG_BYTES, len(self._index)):
             space: Space = await disk.run(disk.room.measure)
             if space.writable > WIDTH * len(self._index) + 2 * disk.room.marks.log:
                 self._changes = None

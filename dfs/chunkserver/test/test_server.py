@@ -303,7 +303,7 @@ class LifeTests(SynchronousTestCase):
 
     def test_stop_saves_the_index(self) -> None:
         """The next start then opens no replica."""
-        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "MIN_REPLICAS", 1)
         cluster = Cluster(1)
         cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)
         cluster.world.run_until(cluster.servers[1].stopService())

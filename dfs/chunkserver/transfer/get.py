@@ -29,10 +29,10 @@ from dfs.protocol.values import ChunkRef
 
 _log = Logger()
 
-MOST_GETS = 256
+MAX_GETS = 256
 """Replicas open for reading at once; each is one file descriptor and at most 2 MiB."""
 
-MOST_A_HOST = 128
+MAX_GETS_PER_HOST = 128
 """Of these for one address: no stranger has all places."""
 
 SERVERS = "chunk servers"
@@ -123,10 +123,10 @@ class Gets:
         self._ended(host, stream)
 
     def _check_room(self, host: str) -> None:
-        if len(self) >= MOST_GETS:
-            raise Busy(f"{MOST_GETS} reads are in progress")
-        if self._hosts[host] >= MOST_A_HOST:
-            raise Busy(f"{MOST_A_HOST} reads are in progress for {host}")
+        if len(self) >= MAX_GETS:
+            raise Busy(f"{MAX_GETS} reads are in progress")
+        if self._hosts[host] >= MAX_GETS_PER_HOST:
+            raise Busy(f"{MAX_GETS_PER_HOST} reads are in progress for {host}")
 
     def _ended(self, host: str, stream: IOutgoingStream, wait: float = 0.01) -> None:
         """Give the place back once the reader took what was written for it, or is gone: until then we hold it."""

@@ -54,7 +54,7 @@ SHORTEST_INTERVAL = 1.0
 BATCH = 64
 """Entries of which metadata is asked at once."""
 
-MOST_FAILURES = 8
+MAX_FAILURES = 8
 """After so many replicas in a row that the disk still cannot read, the others wait for the next round."""
 
 UNFINISHED = "unfinished"
@@ -222,7 +222,7 @@ class QuarantineReview:
         taken: list[tuple[Entry, ChunkRef]] = []
         failures = 0
         for take_up in waiting:
-            if self._rounds.stopped or failures == MOST_FAILURES or len(taken) == BATCH:
+            if self._rounds.stopped or failures == MAX_FAILURES or len(taken) == BATCH:
                 break
             failures += 1
             try:

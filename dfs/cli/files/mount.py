@@ -32,7 +32,7 @@ from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 from dfs.runtime.settings import Settings
 
 LOG_BYTES = 10 << 20
-MOST_LOGGED = 100  # local copies that were left behind
+MAX_LOGGED = 100  # local copies that were left behind
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -101,7 +101,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     await namespace.load_root()
     await threads.run(fusermount.prepare, folder)
     if left := await threads.run(abandoned, copies):
-        for path in left[:MOST_LOGGED]:
+        for path in left[:MAX_LOGGED]:
             warn(f"{path} was left by an earlier mount; compare it with the file in the cluster, then remove it")
         sentence = f"{copies} holds {count(len(left), 'file')} that an earlier mount may not have stored"
         print_error(0, sentence, f"look at them and remove them; {log_path} has the details", options.json)

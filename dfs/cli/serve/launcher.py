@@ -40,7 +40,7 @@ SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF"
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
-MOST_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
+MAX_DEFAULT_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
 MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
 OUT_OF_MEMORY = "the kernel killed it for lack of memory"
 
@@ -54,7 +54,7 @@ def default_gateways(processes: int) -> int:
 
     Whoever asks for one process is short of memory.
     """
-    fitting = min(int(usable_cores() / 2), usable_memory() // MEMORY_OF_A_GATEWAY, MOST_GATEWAYS)
+    fitting = min(int(usable_cores() / 2), usable_memory() // MEMORY_OF_A_GATEWAY, MAX_DEFAULT_GATEWAYS)
     return 1 if processes == 1 else max(1, fitting)
 
 

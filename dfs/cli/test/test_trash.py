@@ -18,7 +18,7 @@ class TrashCase(test_history.HistoryCase):
 
     def setUp(self):
         self.patch(housekeeping, "SPARED_MS", 3000)
-        self.patch(trash, "LEAST_FILES", 1)
+        self.patch(trash, "MIN_TRASH_FILES", 1)
         super().setUp()
 
     def listed(self):

@@ -25,7 +25,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.catalog import Catalog, ComposedFiles, PlainFile
 from dfs.client.admin.comparison import ComparedFile, RecordedFile, compared_files
 from dfs.client.admin.compositions import ComposedFile
-from dfs.client.admin.recovery import MOST_TOLD, Candidate, Finding, Verdict, lost_name, shortage
+from dfs.client.admin.recovery import MAX_REPORTED, Candidate, Finding, Verdict, lost_name, shortage
 from dfs.client.admin.replica_lists import (
     ALL_IDS,
     FOOTER_PAGE,
@@ -443,7 +443,7 @@ class Rebuild:
                 continue
             generations = {chunk.index: chunk.generation for chunk in candidate.chunks}
             if missing := missing_chunks(generations, held.get(candidate.file_id, ())):
-                candidate = evolve(candidate, whole=False, chunks=(), missing=tuple(missing[:MOST_TOLD]))
+                candidate = evolve(candidate, whole=False, chunks=(), missing=tuple(missing[:MAX_REPORTED]))
             left.append(evolve(file, candidate=candidate))
         return left
 

@@ -55,7 +55,7 @@ from dfs.protocol.values import (
     split_label,
 )
 
-MOST_TOLD = 20
+MAX_REPORTED = 20
 """Missing chunks, and contradictions, that one finding tells of."""
 
 
@@ -174,7 +174,7 @@ class Assembly:
             self._written = [min(self._written)]
 
     def _contradict(self, sentence: str) -> None:
-        if len(self._contradictions) < MOST_TOLD:
+        if len(self._contradictions) < MAX_REPORTED:
             self._contradictions.append(sentence)
 
     def finish(self) -> Candidate:
@@ -272,7 +272,7 @@ def _gaps(good: set[int], count: int) -> tuple[int, ...]:
         for index in range(count):
             if index not in good:
                 found.append(index)
-                if len(found) == MOST_TOLD:
+                if len(found) == MAX_REPORTED:
                     break
     return tuple(found)
 
@@ -332,7 +332,7 @@ def shortage(candidate: Candidate) -> str:
     """What an incomplete file lacks."""
     parts = []
     if candidate.missing:
-        more = ", ..." if len(candidate.missing) == MOST_TOLD else ""
+        more = ", ..." if len(candidate.missing) == MAX_REPORTED else ""
         plural = "s" if len(candidate.missing) > 1 else ""
         parts.append(f"chunk{plural} {ranges(candidate.missing)}{more} missing or of a wrong length")
     if candidate.open_end:

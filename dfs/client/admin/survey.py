@@ -15,7 +15,7 @@ from dfs.protocol.redundancy import Scheme, piece_length
 from dfs.protocol.values import NodeState
 
 ROWS = 500
-MOST_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
+MAX_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
 
 
 @frozen
@@ -82,7 +82,7 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
                 held = None
             if not goes_on:
                 current, shown = file_id, file_id not in seen
-                seen = seen if len(seen) < MOST_SEEN else set()
+                seen = seen if len(seen) < MAX_SEEN else set()
                 seen.update([file_id] if prefix else [])
             if shown:
                 held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past, is_shared=file.is_shared)

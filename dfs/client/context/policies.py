@@ -12,7 +12,7 @@ from dfs.protocol.values import CopiesChosenBy, FileSpec
 from dfs.runtime.locks import Lock
 
 FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
-MOST = 1024  # folders that are remembered
+MAX_CACHED_FOLDERS = 1024  # folders that are remembered
 NONE = FolderPolicy("", None)
 
 
@@ -59,7 +59,7 @@ class Policies:
         if until < self._seconds():
             answer = await self._ask(GetPolicy(folder), FolderPolicy)
             self.fast_shards = answer.fast_shards
-            if len(self._known) >= MOST:
+            if len(self._known) >= MAX_CACHED_FOLDERS:
                 self.forget()
             self._known[folder] = self._seconds() + FRESH, answer
         return answer

@@ -14,7 +14,7 @@ from dfs.protocol.redundancy import Scheme, room_now
 from dfs.protocol.values import NodeState
 
 RATE_HOURS = 7 * 24
-LEAST_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
+MIN_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
 
 
 def tables_length(files: int, pieces: int) -> int:
@@ -109,6 +109,6 @@ def samples_until_now(facts: Facts) -> list[SpaceSample]:
 def growth_rate(samples: Sequence[SpaceSample]) -> float | None:
     """Bytes an hour, by the straight line that fits the last week best.  None if the samples span less than a day."""
     recent = [each for each in samples if samples[-1].hour - each.hour <= RATE_HOURS]
-    if not recent or recent[-1].hour - recent[0].hour < LEAST_HOURS:
+    if not recent or recent[-1].hour - recent[0].hour < MIN_HOURS:
         return None
     return linear_regression([each.hour for each in recent], [each.used for each in recent]).slope

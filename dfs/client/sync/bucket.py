@@ -47,7 +47,7 @@ T = TypeVar("T")
 RESUMES = 3
 """How often in a row a download is continued without getting any further."""
 
-MOST_FAILURES = 32
+MAX_FAILURES = 32
 """If the service fails on so many requests in a row, it is taken to be down or full."""
 
 TOKEN_SECONDS = 3600
@@ -250,9 +250,9 @@ class Service:
                 result: T = await self._threads.run(function, *arguments)
         except ServiceFailed as error:
             self._failures += not isinstance(error, Unsupported)
-            if self._failures < MOST_FAILURES:
+            if self._failures < MAX_FAILURES:
                 raise
-            message = f"{MOST_FAILURES} requests in a row failed; {error.message}"
+            message = f"{MAX_FAILURES} requests in a row failed; {error.message}"
             raise Unavailable(message, "run the same command again when the service has recovered") from error
         self._failures = 0
         return result

@@ -9,7 +9,7 @@ from random import Random
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.disk import direct
-from dfs.disk.direct import BUFFER, LEAST, DirectDisk
+from dfs.disk.direct import BUFFER, MIN_DIRECT_BYTES, DirectDisk
 from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.real import PAGE
@@ -23,7 +23,7 @@ class DirectTests(SynchronousTestCase):
         self.file = self.disk.open(self.path, create=True)
         self.addCleanup(self.file.close)
         self.file.bypass_cache()
-        self.file.pwrite([bytes(LEAST)], 0)
+        self.file.pwrite([bytes(MIN_DIRECT_BYTES)], 0)
         if self.disk.pages.is_refused:
             raise SkipTest("this file system has no O_DIRECT")
         self.file.truncate(0)
@@ -48,11 +48,11 @@ class DirectTests(SynchronousTestCase):
 
     def test_beside_cached_writes(self):
         """Short and unaligned writes use the cache, and a direct write over them wins."""
-        self.file.pwrite([b"x" * LEAST], 1)
-        self.file.pwrite([b"y" * (LEAST - 1)], 0)
+        self.file.pwrite([b"x" * MIN_DIRECT_BYTES], 1)
+        self.file.pwrite([b"y" * (MIN_DIRECT_BYTES - 1)], 0)
         self.assertEqual(self.direct, [])
-        self.file.pwrite([CONTENT[:LEAST]], PAGE)
-        self.check(b"y" * PAGE + CONTENT[:LEAST])
+        self.file.pwrite([CONTENT[:MIN_DIRECT_BYTES]], PAGE)
+        self.check(b"y" * PAGE + CONTENT[:MIN_DIRECT_BYTES])
 
     def test_not_asked(self):
         """A file that was not told to bypass the cache does not."""
@@ -97,10 +97,10 @@ class DirectTests(SynchronousTestCase):
         self.file = EncryptedDisk(self.disk, bytes(32), os.urandom).open(self.path)
         self.addCleanup(self.file.close)
         self.file.bypass_cache()
-        self.file.pwrite([CONTENT[:LEAST]], 0)
-        self.file.pwrite([CONTENT[LEAST : 3 * LEAST]], LEAST)
+        self.file.pwrite([CONTENT[:MIN_DIRECT_BYTES]], 0)
+        self.file.pwrite([CONTENT[MIN_DIRECT_BYTES : 3 * MIN_DIRECT_BYTES]], MIN_DIRECT_BYTES)
         self.assertEqual(len(self.direct), 2)
-        self.check(CONTENT[: 3 * LEAST])
+        self.check(CONTENT[: 3 * MIN_DIRECT_BYTES])
 
 
 class RefusingTests(SynchronousTestCase):

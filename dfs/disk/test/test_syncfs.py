@@ -62,7 +62,7 @@ class SyncTogetherTests(SynchronousTestCase):
 
     def test_busy_kernel(self) -> None:
         """Files are synced one by one while a syncfs would wait for much that others have written."""
-        self.assertEqual([self.together(dirty=times * syncfs.MOST_DIRTY) for times in (1, 2)], [True, False])
+        self.assertEqual([self.together(dirty=times * syncfs.MAX_DIRTY) for times in (1, 2)], [True, False])
 
     def test_other_file_systems(self) -> None:
         """Nothing is promised for a file system that is not known to be safe."""

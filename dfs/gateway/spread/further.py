@@ -16,7 +16,7 @@ from dfs.gateway.http import Exchange, HttpError, HttpServer, Request, Response
 from dfs.gateway.spread.balance import ALL
 from dfs.gateway.spread.link import Answer, Gauge, Link, Question, Report, Turn, send_sockets, serve_queue
 
-MOST_UNREPORTED = 50_000  # requests; the oldest are not counted if the first gateway hangs for so long
+MAX_UNREPORTED = 50_000  # requests; the oldest are not counted if the first gateway hangs for so long
 ANSWER_TIMEOUT = 30.0  # seconds for an answer of the first gateway
 
 
@@ -37,7 +37,7 @@ class Further:
         self._is_linked = False
         self._certificate: Certificate | None = None
         self._pem = b""
-        self._unreported: deque[Exchange] = deque(maxlen=MOST_UNREPORTED)
+        self._unreported: deque[Exchange] = deque(maxlen=MAX_UNREPORTED)
         self._numbers = count()
         self._questions: dict[int, Deferred[Response]] = {}  # at most one for each connection
 

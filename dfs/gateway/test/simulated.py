@@ -24,7 +24,7 @@ from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 
 URL = "http://127.0.0.1:1"  # never connected to
-LEAST_MEMORY = 128 << 20
+MIN_MEMORY = 128 << 20
 BOX = {"Bucket": "box"}
 
 

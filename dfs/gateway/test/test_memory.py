@@ -17,7 +17,7 @@ from dfs.disk.marks import marks_of
 from dfs.gateway.http import LOOK, STALLED
 from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
 from dfs.gateway.spool import HANGS_AFTER, LEFT_FREE, MIN_ROOM, RETRY_AFTER
-from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
+from dfs.gateway.test.simulated import BOX, MIN_MEMORY, GatewayCase, outcome
 from dfs.gateway.upload_waits import LASTING
 from dfs.protocol.connection.buffers import KEPT, LONGEST
 from dfs.protocol.errors import Busy
@@ -29,7 +29,7 @@ MEDIUM = LARGE[:1_200_000]
 
 
 class MemoryCase(GatewayCase):
-    options = {"memory": LEAST_MEMORY, "replication": 1}
+    options = {"memory": MIN_MEMORY, "replication": 1}
 
     def setUp(self):
         super().setUp()
@@ -268,7 +268,7 @@ class NoSpoolTests(MemoryCase):
 
     def setUp(self):
         self.folder = os.path.abspath(self.mktemp())
-        self.options = {**self.options, "memory": LEAST_MEMORY + (8 << 20), "spool": (self.folder,)}
+        self.options = {**self.options, "memory": MIN_MEMORY + (8 << 20), "spool": (self.folder,)}
         super().setUp()
         first = self.upload("first")  # finds the folder missing, and stays in memory
         first.protocol.dataReceived(LARGE[:100_000])

@@ -6,7 +6,7 @@ from random import Random
 from botocore import UNSIGNED
 
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
-from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
+from dfs.gateway.test.simulated import BOX, MIN_MEMORY, GatewayCase, outcome
 from dfs.gateway.test.test_parsers import statement
 from dfs.metaserver.leader import census
 from dfs.metaserver.tables import census as census_pages
@@ -31,7 +31,7 @@ def policy(*statements):
 
 
 class PublicCase(GatewayCase):
-    options = {"memory": LEAST_MEMORY}
+    options = {"memory": MIN_MEMORY}
 
     def setUp(self):
         super().setUp()

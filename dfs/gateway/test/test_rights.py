@@ -393,7 +393,7 @@ class KeyTests(RightsCase):
 
     def test_room_for_admins(self):
         """The policies of users' keys cannot use up those of the cluster."""
-        self.patch(own_keys, "MOST_POLICIES", len(m.BUILT_IN) + 2)
+        self.patch(own_keys, "MAX_OWN_POLICIES", len(m.BUILT_IN) + 2)
         self.ann(*USUAL)
         own, settings = self.direct(self.login).users, m.KeySettings(own_policy=m.BUILT_IN["readonly"])
         self.do(own.new_key("ann", settings=settings))

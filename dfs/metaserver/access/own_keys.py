@@ -13,7 +13,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES
 
-MOST_POLICIES = MAX_NAMED_POLICIES * 3 // 4  # users leave the rest to admins
+MAX_OWN_POLICIES = MAX_NAMED_POLICIES * 3 // 4  # users leave the rest to admins
 
 
 def admitted(accounts: Accounts, number: int, request: object) -> object | None:
@@ -42,8 +42,8 @@ def _check_choices(accounts: Accounts, name: str, request: m.AddKey | m.ChangeKe
         sentence = f"permission denied: {request.chosen.access_key} is the name of a user"
         raise PermissionDenied(sentence, "choose another access key")
     is_further = not (isinstance(request, m.ChangeKey) and request.former.terms.policy)
-    if request.settings.own_policy and is_further and len(accounts.policies) >= MOST_POLICIES:
-        sentence = f"permission denied: the cluster has {MOST_POLICIES} policies, and only an admin may add more"
+    if request.settings.own_policy and is_further and len(accounts.policies) >= MAX_OWN_POLICIES:
+        sentence = f"permission denied: the cluster has {MAX_OWN_POLICIES} policies, and only an admin may add more"
         raise PermissionDenied(sentence, "revoke keys that have a policy of their own, or ask an admin")
     known = {"", *BUILT_IN, *accounts.policies_of(name), *accounts.by_name[name].policies}
     if (policy := request.settings.terms.policy) not in known:

@@ -74,7 +74,7 @@ _log = Logger()
 
 CHUNKS_A_NODE = 32  # under way at once; most of them wait for a heartbeat
 BYTES_A_NODE = 128 << 20  # of these chunks; a repair may have to wait behind them
-MOST_CHUNKS = 512
+MAX_CONVERTING_CHUNKS = 512
 YIELD = 4  # by so much less is under way while clients are at work, unless space is short
 SHORT_OF_SPACE = 0.1
 JOB_SECONDS = 180.0
@@ -244,7 +244,7 @@ def _begin(leader: Leader) -> None:
     if room <= 0 and state.running:
         return
     is_repairing = leader.copies.is_short()
-    for _ in range(min(MOST_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running)):
+    for _ in range(min(MAX_CONVERTING_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running)):
         if (key := state.take(is_repairing)) is None:
             break
         length = state.running[key]

@@ -24,7 +24,7 @@ from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import REPLACES_LOST, GrantKind
 
 SLICE = 0.003  # seconds for which one round judges and plans: meanwhile the reactor does nothing else
-LEAST_SLICE = 0.001  # of them for planning, however long it took to judge what was read
+MIN_SLICE = 0.001  # of them for planning, however long it took to judge what was read
 
 
 async def round(leader: Leader) -> bool:
@@ -42,7 +42,7 @@ async def round(leader: Leader) -> bool:
         began = services.seconds()
         planner.receive(reply, began)
     now = services.seconds()
-    until = max(began + SLICE, now + LEAST_SLICE)
+    until = max(began + SLICE, now + MIN_SLICE)
     copies = planner.plan(now, lambda: services.seconds() >= until)
     for copy in copies:
         _order(leader, copy)

@@ -26,7 +26,7 @@ FORMER_NAME = "raft/reserve"  # of format version 3 and before
 FALLING = 256 << 10
 """A disk that has lost so many bytes since the last look is being filled, and will be full within seconds."""
 
-MOST_WRITTEN = 64 * MIB
+MAX_WRITTEN = 64 * MIB
 WRITTEN_AT_ONCE = 4 * MIB
 """Requests wait while the ballast is written, so it grows by only so much at each look."""
 
@@ -60,7 +60,7 @@ def resize(disk: IDisk, folder: str, length: int) -> None:
         if length:
             file.allocate(length)
             if held(disk, folder) < length - MIB:
-                _write(file, min(length, MOST_WRITTEN))
+                _write(file, min(length, MAX_WRITTEN))
 
 
 def _write(file: IDiskFile, length: int) -> None:

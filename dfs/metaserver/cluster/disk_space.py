@@ -35,7 +35,7 @@ _log = Logger()
 
 INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
-LEAST_SPARE = 8 * MIB  # more than a member writes between two looks
+MIN_SPARE = 8 * MIB  # more than a member writes between two looks
 
 READ_ONLY = "the disks that hold the metadata are full, so files can only be read, and not even deleted"
 
@@ -148,7 +148,7 @@ def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
     They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least
     reserve, without which the member would soon be exhausted, they take any free space.  They take a third at a time,
     so that each gets some: Berkeley DB allocates twice as much as it reserves."""
-    free, least = space.writable, wanted - marks.step + min(marks.step // 2, LEAST_SPARE)
+    free, least = space.writable, wanted - marks.step + min(marks.step // 2, MIN_SPARE)
     length = max(
         min(wanted + MIB, reserved + (free - marks.member // 2 - LOG_SEGMENT) // 3),
         min(least + MIB, reserved + free // 3),

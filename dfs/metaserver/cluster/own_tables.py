@@ -43,13 +43,13 @@ STALL_TICKS, HANG_TICKS = 30, 600
 
 FIRST_SCRUB = 60.0
 """Seconds after a start in which the scrub leaves the disk to the requests."""
-FEWEST, MOST = 16, 1000
+MIN_SLICE_RECORDS, MAX_SLICE_RECORDS = 16, 1000
 """Records of a slice."""
 SLICE_TIME = 0.05
 """Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
 REST = 3
 """How many times as long as a slice took the scrub rests after it, unless busy tables ask for more."""
-LEAST_RATE = 1000
+MIN_RATE = 1000
 """Records a second, below which the scrub does not slow down for clients.  A pass must end within its period."""
 SAVE_INTERVAL = 10.0
 USUAL_PERIOD = SCRUB_PERIOD.parse(SCRUB_PERIOD.default)
@@ -85,7 +85,7 @@ class OwnTables:
         self._cpu_before = 0.0
         self._ticks = self._sound_ticks = 0
         self._has_aside = self._is_scrubbing = False
-        self._limit = FEWEST
+        self._limit = MIN_SLICE_RECORDS
         self._worked = 0.0  # seconds that the slices of the latest pass took
         self._resting: IDelayedCall | None = None
 
@@ -190,9 +190,13 @@ class OwnTables:
                 return
             took = clock.seconds() - begun
             self._worked += took
-            longest = 0.0 if self._has_aside else self._limit / LEAST_RATE - took  # an alarm waits for that pass
+            longest = 0.0 if self._has_aside else self._limit / MIN_RATE - took  # an alarm waits for that pass
             for_clients = min(self._database.rest_after(took), longest)
-            self._limit = max(FEWEST, self._limit // 2) if took > SLICE_TIME else min(MOST, 2 * self._limit)
+            self._limit = (
+                max(MIN_SLICE_RECORDS, self._limit // 2)
+                if took > SLICE_TIME
+                else min(MAX_SLICE_RECORDS, 2 * self._limit)
+            )
             rest = min(max(SLICE_TIME, REST * took, for_clients), SAVE_INTERVAL)
             rested: Deferred[None] = Deferred()
             self._resting = clock.callLater(rest, rested.callback, None)

@@ -22,7 +22,7 @@ from dfs.protocol.values import NodeState
 
 WINDOW = 10.0
 """Seconds over which the present rate is measured."""
-LEAST = 2.0
+MIN_SAMPLE_SECONDS = 2.0
 """Seconds of work from which on the usual rate is known."""
 _SLICE = 0.5  # seconds that are summed up in one entry
 
@@ -61,7 +61,7 @@ class Meter:
             self._copied.append((at, before + length))
         else:
             self._copied.append((now, length))
-        if now - self._began >= LEAST:
+        if now - self._began >= MIN_SAMPLE_SECONDS:
             self.usual = self.rate(now)
 
     def rate(self, now: float) -> int:

@@ -14,7 +14,7 @@ from dfs.metaserver.placement.candidates import Candidates
 from dfs.metaserver.placement.policy import NodeView, has_room, takes, weigh
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
-LEAST_WAIT = 0.001  # seconds until a node whose rate is used up is looked at again
+MIN_WAIT = 0.001  # seconds until a node whose rate is used up is looked at again
 
 ByState = tuple[Candidates, Candidates]  # nodes that are alive, and those that are suspect: the last resort
 
@@ -84,7 +84,7 @@ class IdleNodes:
             is_idle = wait <= 0
             if not is_idle and number not in self._asleep:
                 self._asleep.add(number)
-                heappush(self._wakes, (now + max(wait, LEAST_WAIT), number))
+                heappush(self._wakes, (now + max(wait, MIN_WAIT), number))
         if view is None:
             self.nodes.discard(number)
             return

@@ -9,13 +9,14 @@ from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 
 QUICK = 8.0  # seconds within which a copy shows that its nodes could take part in more
-MOST_STREAMS = 48  # up to which more are allowed; a chunk server takes 64 puts, those of clients included
+MAX_COPY_STREAMS = 48  # up to which more are allowed; a chunk server takes 64 puts, those of clients included
 AHEAD = 4  # jobs for each stream of a node: a job waits for a heartbeat of its source, and the stream should not
 
 
 def first_streams(repair_streams: int) -> int:
-    """In how many copies a node takes part to begin with.  Only a setting above MOST_STREAMS leaves clients less."""
-    return max(repair_streams, min(MOST_STREAMS, repair_streams * AHEAD))
+    """In how many copies a node takes part to begin with.  Only a setting above MAX_COPY_STREAMS leaves clients
+    less."""
+    return max(repair_streams, min(MAX_COPY_STREAMS, repair_streams * AHEAD))
 
 
 class Streams:

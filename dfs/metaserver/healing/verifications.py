@@ -7,7 +7,7 @@ reports may use a small part of both.  Reports of chunk servers have as much aga
 from __future__ import annotations
 
 SECONDS = 300.0  # after which a replica that was not reported on may be asked for again
-MOST_HINTS = 100  # of clients, asked for at one node and not reported on yet
+MAX_HINTS = 100  # of clients, asked for at one node and not reported on yet
 
 Replica = tuple[int, int, int]  # file id, index, generation
 
@@ -28,7 +28,7 @@ class Verifications:
 
         :param is_hint: a client reported it.
         """
-        asked, most = self._asked.setdefault(node, {}), MOST_HINTS if is_hint else 2 * MOST_HINTS
+        asked, most = self._asked.setdefault(node, {}), MAX_HINTS if is_hint else 2 * MAX_HINTS
         if len(asked) >= most:
             for each in [each for each, until in asked.items() if until <= now]:
                 del asked[each]

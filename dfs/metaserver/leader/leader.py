@@ -30,7 +30,7 @@ from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.removals import Inspection, Objection, Removals, objection
 from dfs.metaserver.healing.stale import StaleReplicas
-from dfs.metaserver.healing.streams import MOST_STREAMS, first_streams
+from dfs.metaserver.healing.streams import MAX_COPY_STREAMS, first_streams
 from dfs.metaserver.healing.trimmer import Trimmer
 from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
@@ -66,7 +66,7 @@ from dfs.runtime.rest import Rest
 
 _log = Logger()
 
-MOST_DOUBLINGS = 4  # of the time until a node that came back counts as settled
+MAX_DOUBLINGS = 4  # of the time until a node that came back counts as settled
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 
 
@@ -117,7 +117,7 @@ class Leader:
         self.inventories = InventoryTurns()
         self.rate_limit = RateLimit(config.node_move_rate, config.move_rate)
         streams = first_streams(config.repair_streams)
-        first, extra = first_job(term, JobKind.COPY), max(0, MOST_STREAMS - streams)
+        first, extra = first_job(term, JobKind.COPY), max(0, MAX_COPY_STREAMS - streams)
         self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
         self.trims = Trimmer(first_job(term, JobKind.TRIM))
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
@@ -232,7 +232,7 @@ class Leader:
         twice as long with each recent return."""
         entry = self.services.roster.entry(number)
         life = entry.life if entry is not None else NodeAdminRecord()
-        settle_ms = int(self.services.config.settle_after * 1000) << min(max(life.returns - 1, 0), MOST_DOUBLINGS)
+        settle_ms = int(self.services.config.settle_after * 1000) << min(max(life.returns - 1, 0), MAX_DOUBLINGS)
         settled = not life.returned_ms or self.now_ms() - life.returned_ms >= settle_ms
         return self.services.roster.view(number, self.state(number), settled)
 

@@ -20,7 +20,7 @@ from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
 from dfs.protocol.values import NodeState
 
-LEAST_FILES = 50_000  # that the trash may hold, however little room the tables have
+MIN_TRASH_FILES = 50_000  # that the trash may hold, however little room the tables have
 
 
 class Limit(NamedTuple):
@@ -39,7 +39,7 @@ def limit(leader: Leader, head: Head) -> Limit | None:
     elif leader.most_files is None:
         leader.most_files = head.files + head.waiting + head.stand_ins
     if leader.most_files is not None:
-        limits.append(Limit(max(LEAST_FILES, leader.most_files - head.files), TrashCause.TABLES))
+        limits.append(Limit(max(MIN_TRASH_FILES, leader.most_files - head.files), TrashCause.TABLES))
     return min(limits, default=None)
 
 

@@ -16,7 +16,7 @@ from attrs import define, field
 from dfs.metaserver.placement.racks import closeness_by, counts
 
 Close = tuple[int, ...]  # see dfs.metaserver.placement.racks
-_MOST_KNOWN = 4_096
+_MAX_KNOWN = 4_096
 
 
 @define(eq=False)
@@ -126,7 +126,7 @@ class Candidates:
         key = tuple(sorted(used))
         groups = self._known.get(key)
         if groups is None:
-            if len(self._known) >= _MOST_KNOWN:
+            if len(self._known) >= _MAX_KNOWN:
                 self._known.clear()
             counted, found = counts(used), dict[Close, list[_Rack]]()
             for name in sorted(self._racks):

@@ -26,7 +26,7 @@ from dfs.metaserver.placement.racks import closeness, crowding
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 SIZES = (CHUNK_SIZE, MAX_CHUNK_SIZE)  # of chunks: a node that is nearly full takes those of the usual size at least
-_MOST_KNOWN = 10_000
+_MAX_KNOWN = 10_000
 _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
 
 
@@ -161,7 +161,7 @@ class Racks:
         """Whether one of the replicas in ``racks`` would be less close to the others in a rack that has room."""
         key = tuple(sorted(racks))
         if key not in self._known:
-            if len(self._known) >= _MOST_KNOWN:
+            if len(self._known) >= _MAX_KNOWN:
                 self._known.clear()
             self._known[key] = any(self._better(place, key) for place in range(len(key)))
         return self._known[key]
@@ -170,7 +170,7 @@ class Racks:
         """Whether a shard in ``rack`` would be less crowded in another rack, given the other shards in ``others``."""
         key = (f"\0{parity}", rack, *sorted(others))
         if key not in self._known:
-            if len(self._known) >= _MOST_KNOWN:
+            if len(self._known) >= _MAX_KNOWN:
                 self._known.clear()
             now = crowding(rack, others, parity)
             self._known[key] = any(crowding(each, others, parity) < now for each in self._racks)

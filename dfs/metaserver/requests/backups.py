@@ -19,7 +19,7 @@ from dfs.protocol.backup_file import backup_key
 from dfs.protocol.errors import Busy, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
-from dfs.protocol.messages.backups import MOST_LOST
+from dfs.protocol.messages.backups import MAX_LOST
 
 GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
 STALLED_AFTER = 600.0  # seconds without a read, after which a backup makes no progress
@@ -138,6 +138,6 @@ class BackupRequests:
                 if upload.part == m.BACKUP_PART and file_id < request.file_id and not database.is_forked:
                     await database.propose(ExpireUpload(file_id, upload.epoch), Changed)
             start = rows[-1][0] + 1
-        await database.propose(evolve(request, lost=(await database.read(backups.lost))[:MOST_LOST]), Changed)
+        await database.propose(evolve(request, lost=(await database.read(backups.lost))[:MAX_LOST]), Changed)
         self._progress = None
         return m.Done()

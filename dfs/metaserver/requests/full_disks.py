@@ -29,7 +29,7 @@ from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
 
 FULL = "the disks are full"
-MOST_ENDED = 256  # uploads in one request
+MAX_ENDED = 256  # uploads in one request
 
 
 async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
@@ -182,7 +182,7 @@ class SpaceRequests:
         leader, count, length = self._leading(), 0, 0
         propose, idle_since_ms = leader.services.database.propose, max(0, leader.now_ms() - leader.leases.lease_ms)
         async for each in unfinished(leader):
-            if each.is_idle and count == MOST_ENDED:
+            if each.is_idle and count == MAX_ENDED:
                 return m.UploadsEnded(count, length, True)
             if each.is_idle:
                 if each.epoch is None:

@@ -36,7 +36,7 @@ from dfs.protocol.messages import (
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
 LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
 REST = 0.25  # seconds after such a range, while the tables have other work
-MOST_RESTING = 18.0  # seconds to which rests may stretch a request, because the node waits for 30
+MAX_REST_SECONDS = 18.0  # seconds to which rests may stretch a request, because the node waits for 30
 MIN_SUMMED = 4096  # replicas in a run of ranges that is compared by sums; that reads about a thousand
 
 
@@ -80,7 +80,7 @@ class InventoryRequests:
 
             has_traffic = traffic != self._database.traffic
             traffic = self._database.traffic
-            is_early = self._services.seconds() - began < MOST_RESTING * (at + 1) / len(ranges)
+            is_early = self._services.seconds() - began < MAX_REST_SECONDS * (at + 1) / len(ranges)
             if has_traffic and is_large and is_early:
                 await deferLater(self._services.runtime.reactor, REST)
             leader.check()

@@ -12,7 +12,7 @@ from dfs.protocol.messages import Backups, KeepBackup
 from dfs.protocol.values import FileId
 from dfs.runtime.rest import rest_after
 
-MOST_ROWS = 256
+MAX_ROWS = 256
 HOUR_MS = 3_600_000
 HOURLY_LENGTH = 100 << 20
 """Tables that are n times as long are backed up every n hours, and at least daily, unless the backup has to rest."""
@@ -87,7 +87,7 @@ def lost(store: IKeyValueStore) -> tuple[FileId, ...]:
 
     return tuple(
         FileId(file_id)
-        for file_id, row in schema.BACKUPS.page(store, MOST_ROWS)
+        for file_id, row in schema.BACKUPS.page(store, MAX_ROWS)
         if row.checked
         and not all(is_readable(file_id, index) for index in range(queries.readable_file(store, file_id).count))
     )
@@ -95,7 +95,7 @@ def lost(store: IKeyValueStore) -> tuple[FileId, ...]:
 
 def newest_index(store: IKeyValueStore) -> int:
     """The last entry of the log that the newest checked backup covers, or 0."""
-    checked = [row.checked for _, row in schema.BACKUPS.page(store, MOST_ROWS) if row.checked]
+    checked = [row.checked for _, row in schema.BACKUPS.page(store, MAX_ROWS) if row.checked]
     return checked[-1].moment.index if checked else 0
 
 
@@ -121,7 +121,7 @@ def describe(
     :param time_ms: cluster time, if it is later than that of the tables.
     :param reach: see RaftNode.reach.
     """
-    head, rows = queries.head(store), schema.BACKUPS.page(store, MOST_ROWS)
+    head, rows = queries.head(store), schema.BACKUPS.page(store, MAX_ROWS)
     assert head is not None
     time_ms = max(time_ms, head.time_ms)
     files = {file_id: queries.readable_file(store, file_id) for file_id, _ in rows}

@@ -18,7 +18,7 @@ from dfs.protocol.redundancy import Policy, Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import PIECE
 
 ROWS = 200  # files and chunks that one call of :func:`walk` looks at
-MOST_TRACED = 10_000
+MAX_TRACED = 10_000
 
 
 def policy_of(store: IKeyValueStore, folder: str) -> FolderPolicy:
@@ -186,7 +186,7 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
         if file.extents and not policies.is_fleeting(file):
             shown = list(contents(state, file, first, ROWS))
             rows -= len(shown)
-            if len(traced) >= MOST_TRACED:
+            if len(traced) >= MAX_TRACED:
                 traced.clear()
             traced[place] = first + len(shown)
         else:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from attrs import frozen
 
 PAGE_BYTES = 512 << 10  # about where a page ends, well below the largest frame
-LEAST = 4
+MIN_PAGE_ENTRIES = 4
 """Entries of a page that ends for time.  Released clients take an empty page of the present for the end, and their
 mount also takes one that has only the folder's marker."""
 
@@ -50,4 +50,6 @@ class PageRoom:
     @property
     def is_full(self) -> bool:
         count = self.count
-        return count == self._limit or self.size > PAGE_BYTES or (count >= LEAST and self._now() >= self._end)
+        return (
+            count == self._limit or self.size > PAGE_BYTES or (count >= MIN_PAGE_ENTRIES and self._now() >= self._end)
+        )

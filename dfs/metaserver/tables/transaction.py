@@ -39,7 +39,7 @@ from dfs.protocol.redundancy import Policy
 from dfs.protocol.tally import Effect
 
 MAX_EVENTS = 10_000
-MOST_MS = 1 << 62  # of a time that others are added to
+MAX_TIME_MS = 1 << 62  # of a time that others are added to
 _NO_SETTINGS = FolderRecord()
 Found = TypeVar("Found", covariant=True)
 
@@ -288,7 +288,7 @@ class Transaction:
 
     def wall_ms(self) -> int:
         """Wall time, for a command that carries none.  Until a leader has told it, this is far in the past."""
-        return min(self.head.time_ms + self.head.wall_offset_ms, MOST_MS)
+        return min(self.head.time_ms + self.head.wall_offset_ms, MAX_TIME_MS)
 
     def extent_list(self, extents: int) -> ExtentList:
         return self.get(schema.EXTENT_LISTS, extents) or ExtentList(0, 0, 0)

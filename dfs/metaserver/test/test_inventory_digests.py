@@ -101,7 +101,7 @@ class CompareTests(SynchronousTestCase):
         reading.start(0.001)
         self.assertLess(self.seconds_for(20, LARGE_RANGE - 1), REST)
         self.assertGreater(self.seconds_for(20, LARGE_RANGE), 5 * REST)
-        self.patch(inventories, "MOST_RESTING", 2 * REST)
+        self.patch(inventories, "MAX_REST_SECONDS", 2 * REST)
         self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * REST)
         reading.stop()
 

@@ -80,7 +80,7 @@ class LockTests(SynchronousTestCase):
 
     def test_limit(self):
         """A file has a limited number of locked ranges, and neighbours count as one."""
-        self.patch(locks, "MOST_LOCKS", 3)
+        self.patch(locks, "MAX_LOCKS", 3)
         for first in (0, 1, 2, 3, 4, 10, 20):
             self.locks.take("file", record(1, first, first), False)
         error = self.assertRaises(OSError, self.locks.take, "file", record(1, 30, 30), False)

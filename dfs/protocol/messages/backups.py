@@ -17,7 +17,7 @@ BACKUP_NAME = "(metadata backup)"
 """For its labels and for `dfs fsck`.  It never takes this name, so a file may have it too."""
 
 BACKUPS_KEPT = 3
-MOST_LOST = 16
+MAX_LOST = 16
 TABLES_PIECE = 60_000
 
 
@@ -74,7 +74,7 @@ class KeepBackup:
     file_id: FileId
     moment: TablesMoment
     length: U64
-    lost: Annotated[tuple[FileId, ...], AtMost(MOST_LOST), Since(6)] = ()
+    lost: Annotated[tuple[FileId, ...], AtMost(MAX_LOST), Since(6)] = ()
 
 
 @record

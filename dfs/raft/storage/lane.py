@@ -32,7 +32,7 @@ _log = Logger()
 BATCH_LENGTH = 16 << 20
 """Bytes of entries that end a batch: the next Readys go into the next one."""
 RETRY_DELAY = 1.0
-MOST_WAITING = 256  # Readys
+MAX_WAITING_READYS = 256  # Readys
 _NOT_WRITTEN = object()
 
 
@@ -104,7 +104,7 @@ class StorageLane:
         Persist a Ready after all earlier ones, then report it.  If a hung or full disk has filled the queue, a Ready
         with only messages is dropped, as the network might drop them.
         """
-        if not ready.writes and len(self._waiting) >= MOST_WAITING:
+        if not ready.writes and len(self._waiting) >= MAX_WAITING_READYS:
             return
         self._submitted += 1
         self._waiting.append(ready)

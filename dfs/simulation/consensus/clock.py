@@ -14,7 +14,7 @@ TICK = 50
 """Milliseconds of one tick, as in production."""
 
 
-MOST_EVENTS = 500_000
+MAX_EVENTS = 500_000
 """More in one run are a storm: a run of 20 virtual seconds has some thousands."""
 
 
@@ -42,14 +42,14 @@ class Clock:
 
     def run_until(self, moment: int) -> None:
         """Run everything that is due up to ``moment``."""
-        heap, pop, left = self._heap, heappop, MOST_EVENTS - self.events
+        heap, pop, left = self._heap, heappop, MAX_EVENTS - self.events
         try:
             while heap and heap[0][0] <= moment:
                 self.now, _, act, subject = pop(heap)
                 left -= 1
                 if left < 0:
-                    raise TooManyEvents(f"more than {MOST_EVENTS} events by {self.now} ms")
+                    raise TooManyEvents(f"more than {MAX_EVENTS} events by {self.now} ms")
                 act(subject)
         finally:
-            self.events = MOST_EVENTS - left
+            self.events = MAX_EVENTS - left
         self.now = moment

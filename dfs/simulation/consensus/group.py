@@ -27,7 +27,7 @@ fresh commit."""
 CATCH_UP_TIMEOUT_FACTOR = 10
 """So many times as long at most, while only logs are missing and the shortest one grows."""
 
-MOST_MACHINES = 12  # in one run, those that were removed included
+MAX_MACHINES = 12  # in one run, those that were removed included
 CHUNK = 1000  # events hashed at once
 
 Say = Callable[[str], None]
@@ -68,7 +68,7 @@ class Group:
 
     def join(self) -> str | None:
         """Add a machine with an empty disk; returns its name, or None where there are enough."""
-        if len(self.members) >= MOST_MACHINES:
+        if len(self.members) >= MAX_MACHINES:
             return None
         name = f"n{len(self.members)}"
         self.members[name] = member = Member(name, self, None)

@@ -22,7 +22,7 @@ from dfs.simulation.cluster.cluster import ClusterClient
 from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults.context import FaultContext
 
-MOST_MEMBERS = 6
+MAX_MEMBERS = 6
 VOTERS_TIMEOUT = 30.0
 """Seconds from the heal until everybody who belongs must vote."""
 
@@ -149,7 +149,7 @@ def transfer(context: FaultContext, operator: MetadataAdmin) -> None:
 
 def grow(context: FaultContext, operator: MetadataAdmin) -> None:
     """Add a metadata server."""
-    if len(context.cluster.meta) < MOST_MEMBERS:
+    if len(context.cluster.meta) < MAX_MEMBERS:
         operator.begin("member added", "", operator.grow)
 
 

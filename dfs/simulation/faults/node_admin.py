@@ -23,7 +23,7 @@ from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.faults.metadata_admin import Change, MetadataAdmin
 
-MOST_SERVERS = 8
+MAX_SERVERS = 8
 FEWEST_SERVERS = 4
 """A server is retired only while so many others are there: three copies and one that may be down."""
 ROOM = 1 << 27
@@ -226,7 +226,7 @@ def balance(context: FaultContext, node_admin: NodeAdmin) -> None:
 
 def enlarge(context: FaultContext, node_admin: NodeAdmin) -> None:
     """Add an empty chunk server (S14)."""
-    if len(staying(context)) < MOST_SERVERS:
+    if len(staying(context)) < MAX_SERVERS:
         node_admin.enlarge()
 
 

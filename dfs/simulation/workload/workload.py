@@ -48,7 +48,7 @@ SETTLE = 90.0
 GIVE_UP = 400.0
 """Virtual seconds after the faults and the longest pauses, after which a run that has not ended is a violation."""
 
-ELECTIONS, AT_LEAST = 10, 5.0
+ELECTIONS, MIN_RECOVERY_SECONDS = 10, 5.0
 """Election time-outs, and seconds at any rate, within which a fresh write must be done once the cluster is whole."""
 
 
@@ -391,7 +391,7 @@ class Workload:
             upload = client.files.upload(path, "last/write", chunk_size=settings.chunk_size)
             await self._try_upload(client, "last/write", content, upload)
         waited = self.world.clock.now - began
-        limit = max(ELECTIONS * 2 * settings.election_ticks * settings.tick, AT_LEAST)
+        limit = max(ELECTIONS * 2 * settings.election_ticks * settings.tick, MIN_RECOVERY_SECONDS)
         if waited > limit:
             self.durability.violated(f"a fresh write took {waited:.1f} s, more than {limit:g}")
         if not any(operation.outcome is Outcome.DONE for operation in self.history.of("last/write")):

@@ -33,7 +33,7 @@ STRIDE = 24
 CUTS = 8
 """Crash states that are judged after each fault."""
 
-MOST = 1000
+MAX_OPERATIONS = 1000
 SHOWN = "as the kernel shows it"
 SUSPICION = "sync-failed."
 """In the name of what a chunk server leaves after a failed sync: nobody starts there before the machine did anew."""
@@ -136,9 +136,9 @@ class Injection:
             if problems is None:
                 return tried, found
             found += problems
-        raise AssertionError(f"{self.subject.name} made more than {MOST} calls")
+        raise AssertionError(f"{self.subject.name} made more than {MAX_OPERATIONS} calls")
 
     def _numbers(self) -> Iterator[int]:
         if self.opening > FEW:
             yield from range(1, self.opening, STRIDE)
-        yield from range(self.opening if self.opening > FEW else 1, MOST)
+        yield from range(self.opening if self.opening > FEW else 1, MAX_OPERATIONS)

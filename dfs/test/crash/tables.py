@@ -24,7 +24,7 @@ from dfs.test.crash.subjects import Mark, Opened, Refused, Wrong
 COUNTER = b"counter"
 KEYS = 24
 CACHE = 128 << 10
-MOST = 400
+MAX_OPERATIONS = 400
 RESERVE = 200 << 10  # more than two log files of Berkeley DB, as `Tables.small` makes them
 
 

@@ -7,7 +7,7 @@ from random import Random
 
 from dfs.test.functional.cluster import RealClusterCase
 
-MOST = 64 << 10
+MAX_SMALL_BYTES = 64 << 10
 
 
 class SegmentTests(RealClusterCase):
@@ -16,7 +16,13 @@ class SegmentTests(RealClusterCase):
     def small_files(self, folder: str, count: int) -> dict[str, str]:
         """New local files of up to 70 KiB, one of them empty, by the names that they will have."""
         os.mkdir(os.path.join(self.folder, folder))
-        lengths = [0, 1, MOST, MOST + 1, *(Random(count).randrange(MOST + 5000) for _ in range(count - 4))]
+        lengths = [
+            0,
+            1,
+            MAX_SMALL_BYTES,
+            MAX_SMALL_BYTES + 1,
+            *(Random(count).randrange(MAX_SMALL_BYTES + 5000) for _ in range(count - 4)),
+        ]
         return {f"{folder}/{at:03d}": self.local(f"{folder}/{at:03d}", length) for at, length in enumerate(lengths)}
 
     def test_packed(self) -> None:

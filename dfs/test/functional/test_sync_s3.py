@@ -174,7 +174,7 @@ class BucketTests(ServeCase):
         blind = self.document("user", "add", "blind", "--allow", "elsewhere/:all")
         keys = {"AWS_ACCESS_KEY_ID": blind["access_key_id"], "AWS_SECRET_ACCESS_KEY": blind["secret_access_key"]}
         self.assertIn("see no bucket", self.dfs("sync", "s3://", "dfs:all", code=3, **keys))
-        self.patch(bucket, "MOST_FAILURES", 3)
+        self.patch(bucket, "MAX_FAILURES", 3)
         self.proxy.faults = {("PUT", "/void/"): ["busy"] * 9}
         self.assertIn("3 requests in a row", self.dfs("sync", "dfs:new", "s3://void", code=5, AWS_MAX_ATTEMPTS="1"))
         self.proxy.stop()

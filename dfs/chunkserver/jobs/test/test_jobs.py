@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.clock import MAX_FREE_RUN_MS, ClusterClock
-from dfs.chunkserver.jobs.jobs import MOST_HANGING, MOST_JOBS, VERIFY_TIMEOUT, JobQueue
+from dfs.chunkserver.jobs.jobs import MAX_ACCEPTED_JOBS, MAX_HANGING, VERIFY_TIMEOUT, JobQueue
 from dfs.metaserver.leader.grants import VALID_MS
 from dfs.protocol.errors import DeadlinePassed, InternalError, NoSpace
 from dfs.protocol.lineage import Lineage
@@ -66,7 +66,7 @@ class JobsTests(SynchronousTestCase):
         self.jobs.accept([job(number, number) for number in range(12)], Lineage())
         for _ in range(4):
             self.clock.advance(VERIFY_TIMEOUT)
-        count = MOST_HANGING + 1  # the last two began when one of them was still allowed
+        count = MAX_HANGING + 1  # the last two began when one of them was still allowed
         self.assertEqual(self.numbers(), list(range(count)))
         self.assertEqual((self.jobs.hanging, self.jobs.active), (count, 0))
         results = self.jobs.results(10)
@@ -112,8 +112,8 @@ class JobsTests(SynchronousTestCase):
 
     def test_bound(self) -> None:
         """More orders than the table holds are left for later."""
-        self.jobs.accept([job(number) for number in range(MOST_JOBS + 50)], Lineage())
-        self.assertEqual(len(self.jobs.running), MOST_JOBS)
+        self.jobs.accept([job(number) for number in range(MAX_ACCEPTED_JOBS + 50)], Lineage())
+        self.assertEqual(len(self.jobs.running), MAX_ACCEPTED_JOBS)
 
     def test_failures_are_results(self) -> None:
         """A job that raises is reported with its code, a defect too, and the next one runs (S12)."""

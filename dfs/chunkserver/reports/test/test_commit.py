@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.reports.commit import MOST, CommitBatcher
+from dfs.chunkserver.reports.commit import MAX_COMMITS, CommitBatcher
 from dfs.protocol.errors import InternalError, StaleGeneration, Unavailable, UploadGone
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, Done
 from dfs.protocol.values import FileId, Generation
@@ -47,10 +47,10 @@ class CommitBatcherTests(SynchronousTestCase):
 
     def test_bounds_a_request(self) -> None:
         """No request carries more commits than metadata takes."""
-        waiting = [self.begin(index) for index in range(MOST + 2)]
+        waiting = [self.begin(index) for index in range(MAX_COMMITS + 2)]
         self.calls[0][1].callback(CommitOutcomes((OK,)))
-        self.assertEqual(len(self.calls[1][0].commits), MOST)
-        self.calls[1][1].callback(CommitOutcomes((OK,) * MOST))
+        self.assertEqual(len(self.calls[1][0].commits), MAX_COMMITS)
+        self.calls[1][1].callback(CommitOutcomes((OK,) * MAX_COMMITS))
         self.calls[2][1].callback(CommitOutcomes((OK,)))
         for one in waiting:
             self.successResultOf(one)

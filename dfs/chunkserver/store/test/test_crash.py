@@ -43,7 +43,7 @@ from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 ROOT = "/srv/data"
 CONTENT = content_of(2 * PIECE + 100)
 OTHER = ChunkRef(FileId(8), 0, Generation(1))
-MOST = 60
+MAX_OPERATIONS = 60
 """More operations than any of the steps here has."""
 
 
@@ -139,7 +139,7 @@ class CrashTests(SynchronousTestCase):
         """A power cut at any operation of a write leaves the chunk whole or absent, and whole if it was
         answered; no temporary file and no number come back (S05, S09)."""
         outcomes = set()
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
             store, answered, died = self.cut(count, lambda store: put(store, REF, CONTENT))
             there = self.whole(store, REF)
             self.assertTrue(there or not answered, count)
@@ -157,7 +157,7 @@ class CrashTests(SynchronousTestCase):
 
     def test_every_step_of_a_delete(self) -> None:
         """A power cut at any operation of a delete leaves the chunk whole or absent, absent if it was answered."""
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
             store, answered, died = self.cut(count, lambda store: store.delete(OTHER, ENDED))
             self.assertFalse(self.whole(store, OTHER) and answered, count)
             if not died:
@@ -171,7 +171,7 @@ class CrashTests(SynchronousTestCase):
         def spoil(disk: SimulatedDisk) -> None:
             disk.flip_bits(Layout(ROOT, CLUSTER).path(OTHER), self.header + 5)
 
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
             store, _, died = self.cut(count, lambda store: store.damage.look_again(OTHER, "a test"), spoil)
             self.assertEqual((store.index.get(OTHER) is not None) + len(store.quarantine), 1, count)
             if not died:
@@ -183,7 +183,7 @@ class CrashTests(SynchronousTestCase):
     def test_every_step_of_a_trim(self) -> None:
         """A power cut at any operation of a trim leaves the replica in its place or in the quarantine, and in the
         quarantine if it was answered (S17)."""
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
             store, answered, died = self.cut(count, lambda store: store.trim(OTHER, number_of(store), "surplus"))
             listed = self.whole(store, OTHER)
             self.assertEqual(listed + len(store.quarantine), 1, count)
@@ -197,7 +197,7 @@ class CrashTests(SynchronousTestCase):
         """A power cut at any operation of the way back out of the quarantine leaves the replica whole in its place, if
         that was answered, or in the quarantine; nothing is lost at any step (S17)."""
         outcomes = set()
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
 
             async def restore(store: ChunkStore) -> object:
                 return await keeper_of(store).restore(OTHER, sha256_of(CONTENT))
@@ -219,7 +219,7 @@ class CrashTests(SynchronousTestCase):
     def test_every_step_of_a_removal(self) -> None:
         """A power cut at any operation of a deletion from the quarantine leaves the file whole or absent, absent if
         it was answered."""
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
 
             async def remove(store: ChunkStore) -> object:
                 await keeper_of(store).garbage(OTHER.file_id, OTHER.index, OTHER.generation, ENDED)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import Unreadable
-from dfs.chunkserver.store.damage import MOST_UNREADABLE, TROUBLED, Damage
+from dfs.chunkserver.store.damage import MAX_UNREADABLE, TROUBLED, Damage
 from dfs.chunkserver.test.fakes import REF
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk.errors import DiskError
@@ -82,7 +82,7 @@ class DamageTests(StoreCase):
     def test_many_tell_of_the_disk(self) -> None:
         """S11: a few unreadable replicas are set aside, then the node says that its disk is in trouble; beyond the
         limit files stay where they are, off the list, and a start that can read them lists them again."""
-        count = MOST_UNREADABLE + 2
+        count = MAX_UNREADABLE + 2
         refs = [ChunkRef(FileId(1), index, Generation(1)) for index in range(count)]
         for ref in refs:
             self.put(ref)
@@ -91,7 +91,7 @@ class DamageTests(StoreCase):
             self.failureResultOf(self.reading(ref), Unreadable)
             self.assertEqual(self.store.damage.trouble != "", number >= TROUBLED)
         self.assertEqual((len(self.told), len(self.store.index)), (count, 0))
-        self.assertEqual(len(self.store.quarantine), MOST_UNREADABLE)
+        self.assertEqual(len(self.store.quarantine), MAX_UNREADABLE)
         self.assertEqual([len(self.left(ref)) for ref in refs[-2:]], [1, 1])
         self.bad_sector(0, times=0)
         self.assertEqual(len(self.reopened().index), 2)

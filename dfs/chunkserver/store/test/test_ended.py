@@ -3,7 +3,7 @@
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.store.ended import SECONDS, EndedFiles
+from dfs.chunkserver.store.ended import REMEMBER_SECONDS, EndedFiles
 
 
 class EndedTests(SynchronousTestCase):
@@ -13,6 +13,6 @@ class EndedTests(SynchronousTestCase):
         ended = EndedFiles(clock)
         for file_id in (1, 2, 3):
             ended.note(file_id, 5, order)
-            clock.advance(0.6 * SECONDS)
+            clock.advance(0.6 * REMEMBER_SECONDS)
         self.assertEqual(list(ended._orders), [2, 3])
         self.assertIs(ended.order_for(3, 5), order)

@@ -10,7 +10,7 @@ from zope.interface import implementer
 
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.store import damage, saved
-from dfs.chunkserver.store.gathering import LONGEST, MOST, QUIET
+from dfs.chunkserver.store.gathering import LONGEST, MAX_GROUP_SIZE, QUIET
 from dfs.chunkserver.store.store import READ_BACKS
 from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import InlineThreads, sha256_of
@@ -100,7 +100,7 @@ class GatheringTests(PackedCase):
 
     def test_power_cut(self) -> None:
         """After a power cut at any step each acknowledged file is there, and each that is there is whole."""
-        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "MIN_REPLICAS", 1)
         self.patch(saved, "LISTED", 0)
         for count in range(1, 200):
             self.disk = SharingDisk() if count % 2 else SimulatedDisk()
@@ -131,12 +131,12 @@ class GatheringTests(PackedCase):
     def test_read_backs_take_turns(self) -> None:
         """A slow disk that reads back a whole group is not blamed for it, and most threads stay free."""
         self.store = self.start(threads := InlineThreads())
-        self.put(*range(1, MOST + 1))
+        self.put(*range(1, MAX_GROUP_SIZE + 1))
         threads.held = True
-        reads = [self.store.read_back(ref(file_id)) for file_id in range(1, MOST + 1)]
+        reads = [self.store.read_back(ref(file_id)) for file_id in range(1, MAX_GROUP_SIZE + 1)]
         for _ in reads:
             self.assertIn(len(threads.waiting), range(1, READ_BACKS + 1))
             self.clock.advance(1.0)
             self.assertEqual(self.store.damage.trouble, "")
             threads.waiting.pop(0)()
-        self.assertEqual([self.successResultOf(each).ref.file_id for each in reads], list(range(1, MOST + 1)))
+        self.assertEqual([self.successResultOf(each).ref.file_id for each in reads], list(range(1, MAX_GROUP_SIZE + 1)))

@@ -146,7 +146,7 @@ class HoleTests(HolesCase):
         """Records that were removed without a hole get one in the background, with or without a saved index, and
         however much of the segment they are."""
         for least, removed in (1, [2]), (1, [1, 2, 3]), (100, [2]), (100, [1, 2, 3]):
-            self.patch(saved, "LEAST", least)
+            self.patch(saved, "MIN_REPLICAS", least)
             self.fill()
             for file_id in removed:
                 self.delete_without_hole(file_id)
@@ -155,7 +155,7 @@ class HoleTests(HolesCase):
 
     def test_punched_once(self) -> None:
         """The saved index remembers that a segment has its holes."""
-        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "MIN_REPLICAS", 1)
         self.delete_without_hole(2)
         self.upkeep()
         self.run_now(self.store.saved.save())

@@ -54,7 +54,7 @@ class MarkerTests(PackedCase):
 
     def setUp(self) -> None:
         self.patch(index, "BLOCK_RECORDS", 4)
-        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "MIN_REPLICAS", 1)
         self.patch(saved, "LISTED", 0)
         super().setUp()
         self.put(1, 2, 3, 4, 5, 6, 7)
@@ -177,7 +177,7 @@ class MarkerTests(PackedCase):
         """Puts, removals, compactions and saves run side by side until the power is cut or the process killed.  The
         start believes the index, keeps what was acknowledged, and lists what one without an index would list."""
         self.patch(numbers, "RANGE", 10)
-        self.patch(saved, "LEAST_LOG", 1500)
+        self.patch(saved, "MIN_LOG_BYTES", 1500)
         for seed in range(25):
             self.disk, chance, expected = SimulatedDisk(), Random(seed), dict[int, bool]()
             self.store = self.start()

@@ -24,7 +24,7 @@ from dfs.disk.preallocation import FILLER
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk, SimulatedFile
 
-MOST = 60
+MAX_OPERATIONS = 60
 """More operations than any of the steps here has."""
 
 Step = Callable[[ChunkStore], Coroutine[Any, Any, object]]
@@ -69,7 +69,7 @@ class PowerCutTests(PackedCase):
 
     def each_cut(self, step: Step, check: Callable[[bool, str], None], fresh: bool = False, seeds: int = 5) -> None:
         """Look at what is left after a cut at every operation."""
-        for count in range(1, MOST):
+        for count in range(1, MAX_OPERATIONS):
             died = False
             for seed in range(seeds):
                 answered, died = self.cut(count, step, fresh, seed)

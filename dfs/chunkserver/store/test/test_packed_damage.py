@@ -10,7 +10,7 @@ from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.test.test_crash import keeper_of
 from dfs.chunkserver.test.fakes import ENDED, held_by, sha256_of
 from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref, small
-from dfs.chunkserver.upkeep.quarantine import MOST_FAILURES
+from dfs.chunkserver.upkeep.quarantine import MAX_FAILURES
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import Description, Label
 
@@ -81,7 +81,7 @@ class DamageTests(PackedCase):
 
     def test_bad_places_keep_none_waiting(self) -> None:
         """However many places stay bad, a record that is read again gets its turn (S11)."""
-        files = range(1, MOST_FAILURES + 3)
+        files = range(1, MAX_FAILURES + 3)
         self.put(*files)
         faults = []
         for file_id in files:

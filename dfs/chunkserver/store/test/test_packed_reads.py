@@ -16,7 +16,7 @@ from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError, DiskFull
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaCorrupt
 
-MOST = 1 << 20
+MAX_READ_BYTES = 1 << 20
 
 
 class SmallReadTests(PackedCase):
@@ -33,10 +33,10 @@ class SmallReadTests(PackedCase):
         self.told: list[Damage] = []
         self.store.damage.on_damage = self.told.append
 
-    def get(self, *file_ids: int, most: int = MOST) -> Deferred[list[memoryview | DFSError]]:
+    def get(self, *file_ids: int, most: int = MAX_READ_BYTES) -> Deferred[list[memoryview | DFSError]]:
         return Deferred.fromCoroutine(self.store.get_small([ref(file_id) for file_id in file_ids], most))
 
-    def got(self, *file_ids: int, most: int = MOST) -> list[bytes | type[DFSError]]:
+    def got(self, *file_ids: int, most: int = MAX_READ_BYTES) -> list[bytes | type[DFSError]]:
         return [told_apart(each) for each in self.successResultOf(self.get(*file_ids, most=most))]
 
     def test_bad_ones_are_told(self) -> None:

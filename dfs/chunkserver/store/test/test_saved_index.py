@@ -23,7 +23,7 @@ REFS = [ChunkRef(FileId(file_id), 0, Generation(1)) for file_id in range(1, 8)]
 class SavedIndexTests(StoreCase):
     def setUp(self) -> None:
         self.patch(index, "BLOCK_RECORDS", 2)
-        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "MIN_REPLICAS", 1)
         super().setUp()
         for ref in REFS:
             self.put(ref, bytes(ref.file_id))

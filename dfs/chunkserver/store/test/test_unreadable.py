@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.writer import ChunkWriter
-from dfs.chunkserver.store.damage import MOST_UNREADABLE
+from dfs.chunkserver.store.damage import MAX_UNREADABLE
 from dfs.chunkserver.test.fakes import ENDED, put
 from dfs.chunkserver.test.storecase import CONTENT
 from dfs.chunkserver.upkeep.test.test_quarantine import ADMIT, KEEP, KeepingCase
@@ -17,7 +17,7 @@ from dfs.disk.real import RealFile
 from dfs.protocol.errors import DiskFailed
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
-COUNT = MOST_UNREADABLE + 3
+COUNT = MAX_UNREADABLE + 3
 REFS = [ChunkRef(FileId(1), index, Generation(1)) for index in range(COUNT)]
 LAST = REFS[-1]
 
@@ -43,7 +43,7 @@ class UnreadTests(KeepingCase):
         """Every replica is read, in vain: those beyond the limit stay where they are."""
         for ref in REFS:
             self.failureResultOf(Deferred.fromCoroutine(self.store.open_reader(ref)), Unreadable)
-        self.assertEqual((len(self.store.index), len(self.store.unreadable.paths)), (0, COUNT - MOST_UNREADABLE))
+        self.assertEqual((len(self.store.index), len(self.store.unreadable.paths)), (0, COUNT - MAX_UNREADABLE))
         self.flushLoggedErrors()
 
     def test_cable_is_back(self) -> None:
@@ -77,7 +77,7 @@ class UnreadTests(KeepingCase):
         self.miss_all()
         self.is_torn = False
         self.successResultOf(Deferred.fromCoroutine(self.keeper.round()))
-        self.assertEqual(len(self.store.index), COUNT - MOST_UNREADABLE)
+        self.assertEqual(len(self.store.index), COUNT - MAX_UNREADABLE)
 
     def test_left_alone_by_a_start(self) -> None:
         """The same for what a start could not read."""

@@ -90,7 +90,7 @@ class ReaderTests(StoreCase):
 
     def test_one_address(self) -> None:
         """S43: one address has not all places; others are served, and a place that is given back counts again."""
-        self.patch(get, "MOST_A_HOST", 3)
+        self.patch(get, "MAX_GETS_PER_HOST", 3)
         mine = [self.open() for _ in range(3)]
         failing = Deferred.fromCoroutine(self.gets.open(ASKED, mine[0], "10.0.0.1"))  # type: ignore[arg-type]
         self.failureResultOf(failing, Busy)

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.cli.commands.completion import SCRIPTS
-from dfs.cli.complete import MOST, collect, question
+from dfs.cli.complete import MAX_COMPLETIONS, collect, question
 from dfs.cli.test.fake_cluster import FakeCluster
 
 
@@ -41,14 +41,16 @@ class QuestionTests(SynchronousTestCase):
 
     def test_one_level(self) -> None:
         """Of a folder its name is offered, not all that it holds, and no more names than can be read."""
-        cluster = FakeCluster("reports/a", "reports/b", "rest", *(f"many/{number}" for number in range(MOST + 5)))
+        cluster = FakeCluster(
+            "reports/a", "reports/b", "rest", *(f"many/{number}" for number in range(MAX_COMPLETIONS + 5))
+        )
         for typed, names in (("re", ["reports/", "rest"]), ("reports/", ["reports/a", "reports/b"])):
             found: list[str] = []
             self.successResultOf(Deferred.fromCoroutine(collect(cluster, typed, found)))
             self.assertEqual(found, names)
         found = []
         self.successResultOf(Deferred.fromCoroutine(collect(cluster, "many/", found)))
-        self.assertEqual(len(found), MOST)
+        self.assertEqual(len(found), MAX_COMPLETIONS)
 
     def test_scripts(self) -> None:
         """Each shell that is installed here reads its script."""

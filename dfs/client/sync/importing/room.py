@@ -26,7 +26,7 @@ KEPT_PART = 50
 """One part in so many of each disk is left to the source, whose applications may still write there."""
 
 SLACK_PART = 16  # dfs and MinIO may differ by one part in so many about the space of one disk
-MOST_PARITY = 2
+MAX_CHOSEN_PARITY = 2
 TOO_FULL = "add a disk, and run this again; do not delete objects at the source to make room"
 RISKS = (
     ProblemKind.EXPOSED_FOLDER,
@@ -86,8 +86,8 @@ class Drives:
 
     @property
     def scheme(self) -> Scheme:
-        """The nearest one of dfs, which a move asks for no more than MOST_PARITY."""
-        parity = min(self.parity, MOST_PARITY)
+        """The nearest one of dfs, which a move asks for no more than MAX_CHOSEN_PARITY."""
+        parity = min(self.parity, MAX_CHOSEN_PARITY)
         return Scheme(min(self.per_set - parity, MAX_DATA), parity)
 
     def share(self, size: int) -> int:

@@ -45,7 +45,7 @@ from dfs.runtime.locks import Semaphore
 
 T = TypeVar("T")
 
-MOST_GONE, MOST_GONE_BYTES = 1000, 1 << 30
+MAX_DELETIONS, MAX_DELETED_BYTES = 1000, 1 << 30
 """More deletions in a bucket need --delete.  Its owner may be making room at the source."""
 
 MAX_DROPPED = 100_000
@@ -122,7 +122,7 @@ class Totals:
 
     @property
     def has_many_gone(self) -> bool:
-        return self.gone > MOST_GONE or self.gone_bytes > MOST_GONE_BYTES
+        return self.gone > MAX_DELETIONS or self.gone_bytes > MAX_DELETED_BYTES
 
     @property
     def is_mass_delete(self) -> bool:

@@ -325,7 +325,7 @@ class BadAnswerTests(ServiceCase):
 
     def test_answers_about_objects(self):
         """Whatever is wrong with the answers about one object, the others are copied, and none gets wrong bytes."""
-        self.patch(bucket, "MOST_FAILURES", 10**6)
+        self.patch(bucket, "MAX_FAILURES", 10**6)
         self.serve(AMAZON)
         self.store({"tagged": FILES["tagged"], "parts": FILES["parts"]})
 

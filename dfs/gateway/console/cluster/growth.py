@@ -11,7 +11,7 @@ from dfs.client.admin.invitations import invitation_line, is_loopback_only, make
 from dfs.client.health import Room
 from dfs.client.health.advice import ADD_DISK
 from dfs.client.health.layout import Layout, Starter
-from dfs.client.health.room import LEAST_HOURS, RATE_HOURS, used_space
+from dfs.client.health.room import MIN_HOURS, RATE_HOURS, used_space
 from dfs.client.health.words import DAY, HOUR, MINUTE, rounded, sentence_of
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError
@@ -39,7 +39,7 @@ def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | N
     if not room.fits:
         return "The disks are full.", MAKE_ROOM
     if rate is None:
-        return left, f"A forecast follows once the used space has been measured for {LEAST_HOURS} hours."
+        return left, f"A forecast follows once the used space has been measured for {MIN_HOURS} hours."
     period = rounded(HOUR * min(RATE_HOURS, samples[-1].hour - samples[0].hour))
     if seconds is None:
         return left, f"The used space has not grown in the last {period}."

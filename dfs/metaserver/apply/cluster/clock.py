@@ -9,11 +9,11 @@ from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.tables.clock import MINUTE_MS
 from dfs.metaserver.tables.records import MAX_CLOCKS, NumberRecord
 from dfs.metaserver.tables.schema import CLOCKS
-from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 
 
 def set_clock(state: Transaction, command: SetClock) -> Changed:
-    state.head.wall_offset_ms = max(1, min(command.wall_ms, MOST_MS) - state.head.time_ms)
+    state.head.wall_offset_ms = max(1, min(command.wall_ms, MAX_TIME_MS) - state.head.time_ms)
     if state.has_level(5):
         if len(stamps := state.keys(CLOCKS, MAX_CLOCKS)) == MAX_CLOCKS:
             state.put(CLOCKS, _least_needed(state, [stamp for (stamp,) in stamps]), None)

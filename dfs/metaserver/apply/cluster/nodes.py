@@ -50,7 +50,7 @@ from dfs.protocol.messages import Done, EventKind
 
 READMISSION_LEVEL = 8  # from which a forgotten folder is taken in again
 OF_LATE_MS = 3_600_000
-MOST_RETURNS = 16
+MAX_RETURNS = 16
 MAX_MAINTENANCE_MS = 7 * 24 * 3600 * 1000
 PAGE = 256  # records of a node that is forgotten, at a time
 
@@ -167,7 +167,7 @@ def died(state: Transaction, command: NodeDied) -> Changed:
 def _return(state: Transaction, node: int) -> Changed:
     """Back from the dead, to what was wished of it.  Whoever comes back often of late is relied on later."""
     life, now = state.life(node), state.head.time_ms
-    returns = min(life.returns + 1, MOST_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
+    returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
     state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
     standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
     return _stand(state, node, standing, EventKind.RETURNED)

@@ -92,7 +92,7 @@ def last_id(head: Head) -> int:
     return head.incarnation << 48 | max(head.file_counter, head.reserved)
 
 
-MOST_SKIPPED = 1 << 38
+MAX_SKIPPED = 1 << 38
 
 
 def draw_skip(entropy: Callable[[int], bytes], wall_time: float) -> SkipIds:
@@ -108,7 +108,7 @@ def skip_ids(state: Transaction, command: SkipIds) -> Changed:
     """Chunk servers may hold chunks of the lost entries. No new file may be confused with those."""
     head = state.head
     after = head.incarnation << 48 | head.file_counter
-    head.file_counter = max(head.file_counter, head.reserved) + LEAP + min(command.further, MOST_SKIPPED)
+    head.file_counter = max(head.file_counter, head.reserved) + LEAP + min(command.further, MAX_SKIPPED)
     lineage.note_skip(state, after)
     head.generation += LEAP
     if command.seconds:

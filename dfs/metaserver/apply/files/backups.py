@@ -5,7 +5,7 @@ from __future__ import annotations
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.files import extents
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.backups import MOST_ROWS
+from dfs.metaserver.tables.backups import MAX_ROWS
 from dfs.metaserver.tables.records import BackupRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound
@@ -34,7 +34,7 @@ def keep(state: Transaction, command: KeepBackup) -> Changed:
 
 def _ids(state: Transaction, counting: bool) -> list[int]:
     """The ids of the backups that count, or of those that do not, oldest first."""
-    rows = ((each, state.get(schema.BACKUPS, each)) for (each,) in state.keys(schema.BACKUPS, MOST_ROWS))
+    rows = ((each, state.get(schema.BACKUPS, each)) for (each,) in state.keys(schema.BACKUPS, MAX_ROWS))
     return [each for each, row in rows if row is not None and row.counts == counting]
 
 

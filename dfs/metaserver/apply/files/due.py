@@ -16,7 +16,7 @@ from dfs.metaserver.tables import expiry
 from dfs.metaserver.tables.records import NEVER, DueRecord, FileRecord
 from dfs.metaserver.tables.schema import ALL_COUNTED, CLOCKS, DUE_NAMES, DUE_TIMES, EXPIRY, VERSIONS
 from dfs.metaserver.tables.table import MARK
-from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.messages.folders import top_folder
 
@@ -89,6 +89,6 @@ def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord |
 def _put(state: Transaction, name: str, due_ms: int) -> None:
     if (former := state.get(DUE_TIMES, name)) is not None:
         state.put(DUE_NAMES, former.due_ms, name, None)
-    if due_ms < MOST_MS:
+    if due_ms < MAX_TIME_MS:
         state.put(DUE_NAMES, due_ms, name, MARK)
-    state.put(DUE_TIMES, name, DueRecord(due_ms, state.index) if due_ms < MOST_MS else None)
+    state.put(DUE_TIMES, name, DueRecord(due_ms, state.index) if due_ms < MAX_TIME_MS else None)

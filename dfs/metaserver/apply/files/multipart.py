@@ -73,7 +73,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         assembly = Assembly(extents.new_list(state, command.count), 0, 0, NO_DIGEST)
     assembly = _add_parts(state, command, assembly)
     size = state.extent_list(assembly.extents).length
-    if size > past.MOST_SHOWN:
+    if size > past.MAX_SHOWN_BYTES:
         raise BadRequest("the parts have more bytes than can be counted", hint="choose fewer parts")
     record = evolve(record, choice=command.choice, assembly=assembly)
     if assembly.place < command.count:

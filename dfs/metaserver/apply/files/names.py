@@ -16,7 +16,7 @@ from dfs.metaserver.apply.files import due, feed, following, locks, past, proven
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
 from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
-from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 from dfs.protocol.errors import Fenced
 from dfs.protocol.messages.history import Cause, ChangeKind, Version
 from dfs.protocol.tally import Effect
@@ -218,4 +218,6 @@ def _last_change(state: Transaction, file: FileRecord) -> int:
 
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:
     """A name's time of last change never goes back."""
-    return evolve(file, changed_ms=min(at_ms, MOST_MS)) if at_ms > file.last_change_ms and state.has_level(5) else file
+    return (
+        evolve(file, changed_ms=min(at_ms, MAX_TIME_MS)) if at_ms > file.last_change_ms and state.has_level(5) else file
+    )

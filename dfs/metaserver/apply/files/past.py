@@ -40,7 +40,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages.folders import top_folder
 
-MOST_SHOWN = (1 << 63) - 1
+MAX_SHOWN_BYTES = (1 << 63) - 1
 """Bytes of all files.  Copies cost no space, so their sum could outgrow its field: no entry may do that."""
 
 MAX_CHAIN = 64  # stand-ins that are purged together with their file
@@ -48,7 +48,7 @@ MAX_CHAIN = 64  # stand-ins that are purged together with their file
 
 def check_countable(state: Transaction, size: int) -> None:
     """Raises BadRequest if a new file that shares ``size`` bytes would overflow the byte counters."""
-    if state.head.file_bytes + state.head.waiting_bytes + state.head.held_bytes + size > MOST_SHOWN:
+    if state.head.file_bytes + state.head.waiting_bytes + state.head.held_bytes + size > MAX_SHOWN_BYTES:
         raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
 
 

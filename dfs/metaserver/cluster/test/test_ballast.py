@@ -54,7 +54,7 @@ class BallastTests(SynchronousTestCase):
         disk.make_folders("/data")
         file = disk.open("/data/ballast", create=True)
         self.patch(type(file), "allocate", lambda file, length: None)
-        self.patch(ballast, "MOST_WRITTEN", 10 * MIB)
+        self.patch(ballast, "MAX_WRITTEN", 10 * MIB)
         lengths = []
         for _ in range(4):
             ballast.resize(disk, "/data", 100 * MIB)

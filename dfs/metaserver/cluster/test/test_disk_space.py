@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
 from dfs.disk.marks import LAST_PART, LOG_SEGMENT, MIB, marks_of
-from dfs.metaserver.cluster.disk_space import LEAST_SPARE, to_reserve
+from dfs.metaserver.cluster.disk_space import MIN_SPARE, to_reserve
 
 TOTAL = 1 << 40
 MARKS = marks_of(TOTAL)
@@ -25,7 +25,7 @@ class ReserveTests(SynchronousTestCase):
     def test_ballast_was_given_back(self):
         """Most of it stays free, so the log can begin new segments and remove old ones."""
         reserved, free = settled(MARKS.ballast)
-        self.assertGreaterEqual(reserved, LAST_PART + LEAST_SPARE)
+        self.assertGreaterEqual(reserved, LAST_PART + MIN_SPARE)
         self.assertGreater(free, MARKS.ballast - 2 * LOG_SEGMENT)
 
     def test_last_free_bytes(self):

@@ -7,7 +7,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.healing.broken_links import AVOID_SECONDS, FORGET_SECONDS, MAX_LINKS, BrokenLinks
-from dfs.metaserver.healing.debt import LEAST, WINDOW, Debt, Meter, Work, allowed, limit_of, redundancy, seconds_left
+from dfs.metaserver.healing.debt import (
+    MIN_SAMPLE_SECONDS,
+    WINDOW,
+    Debt,
+    Meter,
+    Work,
+    allowed,
+    limit_of,
+    redundancy,
+    seconds_left,
+)
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.leader.activity import REBALANCED
 from dfs.metaserver.placement.policy import NodeView
@@ -40,7 +50,7 @@ class MeterTests(SynchronousTestCase):
         """What was at work for a moment only has no usual rate."""
         meter = Meter()
         meter.add(MIB, 0.0)
-        meter.add(MIB, LEAST / 2)
+        meter.add(MIB, MIN_SAMPLE_SECONDS / 2)
         self.assertEqual(meter.usual, 0)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.healing.verifications import MOST_HINTS, SECONDS, Verifications
+from dfs.metaserver.healing.verifications import MAX_HINTS, SECONDS, Verifications
 
 
 class VerificationTests(SynchronousTestCase):
@@ -13,7 +13,7 @@ class VerificationTests(SynchronousTestCase):
         chunk server says is looked at all the same, and other nodes are not concerned."""
         verifications = Verifications(1)
         asked = [verifications.ask(1, (1, index, 1), True, 0.0) for index in range(1_000)]
-        self.assertEqual([number for number in asked if number], list(range(1, MOST_HINTS + 1)))
+        self.assertEqual([number for number in asked if number], list(range(1, MAX_HINTS + 1)))
         self.assertTrue(verifications.ask(1, (2, 0, 1), False, 0.0))
         self.assertTrue(verifications.ask(2, (1, 0, 1), True, 0.0))
         verifications.answered(1, (1, 0, 1))

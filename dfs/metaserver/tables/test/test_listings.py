@@ -9,7 +9,7 @@ from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply.files import names
 from dfs.metaserver.tables import folders, history, queries, schema
 from dfs.metaserver.tables.name_row import MAX_COPY, NameCodec, NameRow
-from dfs.metaserver.tables.paging import LEAST, TimeLimit
+from dfs.metaserver.tables.paging import MIN_PAGE_ENTRIES, TimeLimit
 from dfs.metaserver.test.bench import Bench
 from dfs.metaserver.test.test_scale import Counting
 from dfs.protocol import messages as m
@@ -129,4 +129,4 @@ class TimeTests(ListingCase):
     def test_versions(self):
         """A late page of versions says that more follow."""
         page = history.list_versions(self.tables, m.ListVersions("a/", "", "", None, 1000), LATE)
-        self.assertEqual(([each.name for each in page.versions], page.more), (self.all[:LEAST], True))
+        self.assertEqual(([each.name for each in page.versions], page.more), (self.all[:MIN_PAGE_ENTRIES], True))

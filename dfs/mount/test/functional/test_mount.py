@@ -18,7 +18,7 @@ MIB = 1 << 20
 class MountTests(MountCase):
     def test_mount(self):
         """What one mount closed the other opens, whole; what cannot be stored fails and is kept."""
-        self.patch(channel, "MOST_INODES", 300)
+        self.patch(channel, "MAX_INODES", 300)
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.close_to_open, self.two_writers, self.large_files, self.names, self.many_names,
@@ -103,7 +103,7 @@ class MountTests(MountCase):
         (self.a / "t/many/0").write_bytes(b"a new version, whose number shows only when the old one is forgotten")
         first = (self.a / "t/many/0").stat().st_ino
         self.assertEqual(os.listdir(self.a / "t/many"), names)
-        for name in names[-channel.MOST_INODES :]:  # a listing makes inodes only for a second, so a slow one makes few
+        for name in names[-channel.MAX_INODES :]:  # a listing makes inodes only for a second, so a slow one makes few
             (self.a / "t/many" / name).stat()
         self.until(lambda: (self.a / "t/many/0").stat().st_ino != first, "the eviction of old inodes")
         (self.a / "t/few/one").unlink()

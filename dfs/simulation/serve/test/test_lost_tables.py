@@ -4,7 +4,7 @@ from attrs import evolve
 
 from dfs.metaserver.cluster import backup_log, disk_space
 from dfs.metaserver.config import MetaConfig
-from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MOST_REPLAYS, WEEK, note_damage
+from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MAX_REPLAYS, WEEK, note_damage
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import lost_tables, restore
@@ -146,7 +146,7 @@ class LostTablesTests(ServeCase):
 
     def test_recovery_beside_stale_tables(self):
         """Nor do they make `--recover` say that nothing is wrong (S82)."""
-        self.patch(restore, "MOST_REPLAYS", 0)
+        self.patch(restore, "MAX_REPLAYS", 0)
         nas = self.with_stale_third()
         self.wait(100.0)
         self.assertEqual((self.told("cannot repair it by itself"), self.told("looking for")), (1, 1))
@@ -187,7 +187,7 @@ class LostTablesTests(ServeCase):
     def test_again_and_again(self):
         """It stops after three times, also over a restart, and keeps the first tables.  A week later it goes on."""
         nas = self.backed_up(1)
-        for number in range(MOST_REPLAYS + 1):
+        for number in range(MAX_REPLAYS + 1):
             self.check_whole()
             self.damage(f"damage {number}")
             self.boot(nas, ONE)
@@ -201,7 +201,7 @@ class LostTablesTests(ServeCase):
     def test_power_cuts(self):
         """At each step of the exchange of the tables.  The next start goes on by itself (S82)."""
         nas, take, steps, done = self.backed_up(1), restore.take_tables, [], []
-        self.patch(restore, "MOST_REPLAYS", 100)
+        self.patch(restore, "MAX_REPLAYS", 100)
 
         def cut_short(disk, *folders):
             if not steps:

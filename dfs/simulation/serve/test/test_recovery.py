@@ -470,7 +470,7 @@ class RecoveryTests(ServeCase):
     def check_replay(self, *paths):
         nas = self.machine(len(paths))
         files = self.damaged_behind_a_backup(nas, *paths)
-        self.patch(restore, "MOST_REPLAYS", 0)  # so it waits for the owner
+        self.patch(restore, "MAX_REPLAYS", 0)  # so it waits for the owner
         self.boot(nas, *paths)
         self.assertFalse(self.is_serving())
         self.recover(nas)
