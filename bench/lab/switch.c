@@ -27,7 +27,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define MOST 16       /* hosts, and queues */
+#define MAX_HOSTS 16       /* hosts, and queues */
 #define BACKLOG 0.020 /* seconds that a queue holds; it drops what comes then */
 #define FRAMING 24    /* bytes on the cable around each packet */
 
@@ -41,9 +41,9 @@ struct frame { struct frame *next; double due; int length; char bytes[]; };
 struct queue { double seconds_a_byte, free_at; };
 struct path { double delay, loss; int mtu; unsigned trunk; struct frame *first, *last; };
 
-static struct queue queues[MOST];
-static struct path paths[MOST][MOST];
-static struct pollfd ports[MOST]; /* 0 is standard input */
+static struct queue queues[MAX_HOSTS];
+static struct path paths[MAX_HOSTS][MAX_HOSTS];
+static struct pollfd ports[MAX_HOSTS]; /* 0 is standard input */
 static int hosts;
 
 static void die(const char *what) {
@@ -143,10 +143,10 @@ static void obey(void) {
     int mtu;
     double delay, loss, mbit;
     if (!fgets(line, sizeof line, stdin)) exit(0);
-    if (sscanf(line, "queue %u %lf", &queue, &mbit) == 2 && queue < MOST) {
+    if (sscanf(line, "queue %u %lf", &queue, &mbit) == 2 && queue < MAX_HOSTS) {
         queues[queue].seconds_a_byte = 8e-6 / mbit;
     } else if (sscanf(line, "path %u %u %lf %lf %d %u", &from, &to, &delay, &loss, &mtu, &queue) == 6
-               && from < MOST && to < MOST && queue < MOST) {
+               && from < MAX_HOSTS && to < MAX_HOSTS && queue < MAX_HOSTS) {
         struct path *path = &paths[from][to];
         *path = (struct path){delay, loss, mtu, queue, path->first, path->last};
     } else {
@@ -172,7 +172,7 @@ static int open_port(const char *interface) {
 }
 
 int main(int count, char **arguments) {
-    hosts = MIN(count, MOST) - 1;
+    hosts = MIN(count, MAX_HOSTS) - 1;
     for (int host = 0; host <= hosts; host++)
         ports[host] = (struct pollfd){.fd = host ? open_port(arguments[host]) : 0, .events = POLLIN};
     for (;;) {

@@ -23,7 +23,6 @@ from weakref import WeakKeyDictionary
 from attrs import evolve
 
 from dfs.client.base import BaseClient, ClientOptions, default_state_folder, find_meta, make_context
-from dfs.client.concurrency import ByteSemaphore
 from dfs.client.context import UPLOAD_MEMORY
 from dfs.client.many import OnFileDone
 from dfs.client.mirrors import Mirrors
@@ -36,6 +35,7 @@ from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import When
+from dfs.runtime.concurrency import ByteSemaphore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import real_runtime
 

@@ -25,7 +25,6 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
-from dfs.client.concurrency import gather
 from dfs.client.history import view_of
 from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
@@ -34,6 +33,7 @@ from dfs.client.watch import FileEvent
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import PIECE, When
+from dfs.runtime.concurrency import gather
 
 P = ParamSpec("P")
 T = TypeVar("T")

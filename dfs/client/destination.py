@@ -8,11 +8,11 @@ from typing import Protocol
 
 from twisted.internet.defer import CancelledError, DeferredList
 
-from dfs.client.concurrency import after, cancellable
 from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDiskFile
 from dfs.disk.sparse import write_sparse
+from dfs.runtime.concurrency import after, cancellable
 from dfs.runtime.interfaces import IThreads
 
 

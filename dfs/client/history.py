@@ -10,7 +10,6 @@ from typing import Any, Protocol, TypeVar
 
 from attrs import evolve, frozen
 
-from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.errors import BadTime
 from dfs.client.folders import Folder, Folders, under
@@ -31,6 +30,7 @@ from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import FolderRemoval, HistorySettings, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Retention, Snapshot
 from dfs.protocol.values import Lock, When
+from dfs.runtime.concurrency import gather
 
 __all__ = [
     "Difference", "DifferenceKind", "Emptied", "History", "KeptVersion", "Past", "UndoResult", "milliseconds", "view_of"

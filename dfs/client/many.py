@@ -15,7 +15,6 @@ from functools import partial
 
 from attrs import evolve
 
-from dfs.client.concurrency import gather, locked
 from dfs.client.download.chunk_map import is_composed, retry_if_replaced
 from dfs.client.download.download import FileDownload
 from dfs.client.errors import ClusterFull, LocalFileChanged, LocalFileError
@@ -46,6 +45,7 @@ from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import FileInfo, GetFile, OpenedFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
+from dfs.runtime.concurrency import gather, locked
 from dfs.runtime.locks import Lock
 
 READ_AHEAD = 16

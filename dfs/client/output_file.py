@@ -26,10 +26,10 @@ from typing import Any
 from twisted.internet.defer import Deferred, DeferredQueue
 
 from dfs.client import api
-from dfs.client.concurrency import Gate
 from dfs.client.errors import FileNotStored
 from dfs.client.reactor_thread import ThreadClient, wait
 from dfs.client.results import UploadResult
+from dfs.runtime.concurrency import FlowSwitch
 
 LENGTH = 1 << 20
 """Bytes of a piece."""
@@ -59,7 +59,7 @@ class _Stream:
 
     def __init__(self, client: api.Client, name: str, options: dict[str, Any]) -> None:
         self._pieces: DeferredQueue[bytes] = DeferredQueue()
-        self._room = Gate()
+        self._room = FlowSwitch()
         self._upload = Deferred.fromCoroutine(self._run(client, name, options))
 
     async def _run(self, client: api.Client, name: str, options: dict[str, Any]) -> UploadResult:

@@ -14,7 +14,6 @@ from weakref import WeakSet
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from dfs.client.concurrency import Gate, at_most, gather
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload_route import upload_any
@@ -22,6 +21,7 @@ from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
+from dfs.runtime.concurrency import FlowSwitch, at_most, gather
 
 _log = Logger()
 
@@ -61,7 +61,7 @@ class RecipeQueue:
         self._names: dict[str, None] = {}
         self._running: Deferred[None] | None = None
         self._is_idle, self._is_closing = True, False
-        self._room, self._rested = Gate(), Gate()
+        self._room, self._rested = FlowSwitch(), FlowSwitch()
 
     async def add(self, name: str) -> None:
         """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""
@@ -84,7 +84,7 @@ class RecipeQueue:
         if self._running is not None:
             await at_most(self._reactor, RECIPE_TIMEOUT, self._running)
 
-    async def _wait(self, gate: Gate, seconds: float) -> None:
+    async def _wait(self, gate: FlowSwitch, seconds: float) -> None:
         """Shut the gate, and wait at most ``seconds`` for it to be opened."""
         gate.shut()
         timer = self._reactor.callLater(seconds, gate.open)

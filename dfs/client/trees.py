@@ -7,7 +7,6 @@ import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
 
-from dfs.client.concurrency import gather, locked
 from dfs.client.errors import BadName, LocalFileChanged, LocalFileError
 from dfs.client.folders import is_marker, remove_emptied, under
 from dfs.client.many import DownloadMany, Ended, OnFileDone, Pair, UploadMany, next_of
@@ -26,6 +25,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ANYTHING, NOTHING
+from dfs.runtime.concurrency import gather, locked
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 

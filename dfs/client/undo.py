@@ -17,7 +17,6 @@ from typing import Protocol
 
 from attrs import frozen
 
-from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.errors import LocalFileError
 from dfs.protocol import messages as m
@@ -33,6 +32,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import FolderRemoval
 from dfs.protocol.values import NOTHING, Properties, with_checksums
+from dfs.runtime.concurrency import gather
 
 AT_ONCE = 32  # steps of an undo
 BATCH = 1000  # differences that are written together

@@ -7,13 +7,13 @@ from typing import Any
 
 from attrs import frozen
 
-from dfs.client.concurrency import pause
 from dfs.client.folders import under
 from dfs.client.history import History
 from dfs.protocol.errors import BadRequest, HistoryGone
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause, ChangeKind, ChangePage
 from dfs.protocol.values import Properties
+from dfs.runtime.concurrency import pause
 
 POLL = 0.5
 """Seconds between two questions while nothing changes."""

@@ -28,7 +28,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from dfs.client.concurrency import pause
 from dfs.codec.record import record
 from dfs.gateway.bodies import BodyReader
 from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, Memory, Share, busy
@@ -39,6 +38,7 @@ from dfs.protocol.connection.bulk_transport import PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.address import Networks
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Column
 

@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from dfs.client.concurrency import locked
 from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.services import Services
+from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
 STARTED = "/minio/health/live"  # compose files start their applications by it, so it waits for the first key

@@ -15,13 +15,13 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.gateway.http import Request
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import GatewayRefusal
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, MAX_REPORTED, cut
 from dfs.protocol.messages.users import MAX_CHOSEN
 from dfs.protocol.values import MAX_NAME
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 
 REPORT_AFTER = 1.0  # seconds

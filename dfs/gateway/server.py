@@ -11,7 +11,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.client.api import default_state_folder
-from dfs.client.concurrency import pause
 from dfs.disk.real import RealDisk
 from dfs.gateway.certificate import Certificate
 from dfs.gateway.console.metrics import Reporter
@@ -28,6 +27,7 @@ from dfs.gateway.spread.first import First
 from dfs.gateway.spread.further import Further
 from dfs.gateway.sso.directory import Directory
 from dfs.gateway.sso.sts import MAX_BODY, Sts, is_for_sts
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint

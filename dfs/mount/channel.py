@@ -16,12 +16,12 @@ from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.client.concurrency import ByteSemaphore, gather, pause
 from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import has_signal
 from dfs.mount.files import PASSED_ON
 from dfs.mount.inodes import Holding, Inode
 from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
+from dfs.runtime.concurrency import ByteSemaphore, gather, pause
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 

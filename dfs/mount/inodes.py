@@ -26,9 +26,9 @@ from typing import Any
 from attrs import Factory, define, evolve
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import pause
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, MAX_NAME, SPECIAL, Properties
+from dfs.runtime.concurrency import pause
 from dfs.runtime.locks import Lock
 
 OWNER = "dfs.owner"  # "uid:gid"; without it a file belongs to whoever mounts

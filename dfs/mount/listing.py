@@ -6,9 +6,9 @@ import stat as modes
 from typing import NamedTuple
 
 from dfs.client.api import Client
-from dfs.client.concurrency import gather
 from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, serial_of, type_of
 from dfs.protocol.messages import FileInfo
+from dfs.runtime.concurrency import gather
 
 MARKERS = 32  # asked for at once
 

@@ -16,11 +16,11 @@ from typing import TypeVar
 
 from zope.interface import implementer
 
-from dfs.client.concurrency import Gate
 from dfs.client.upload.sources import FileBody, IResizableSource
 from dfs.disk.real import RealDisk, RealFile
 from dfs.disk.sparse import BLOCK, write_sparse
 from dfs.protocol.values import CHUNK_SIZE
+from dfs.runtime.concurrency import FlowSwitch
 from dfs.runtime.interfaces import IThreads
 
 T = TypeVar("T")
@@ -146,7 +146,7 @@ class CopySource:
 
     def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None) -> None:
         self._copy, self._start, self._chunk_size = copy, start, chunk_size or CHUNK_SIZE
-        self.grown = Gate()
+        self.grown = FlowSwitch()
         self.taken = start
         self.size: int | None = None
 

@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from dfs.client.admin.status import ask
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.messages import GetLineage, LineageReport
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.machine import Machine
 from dfs.serve.network import LIKELY_MEMBER_PORTS

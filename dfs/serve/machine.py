@@ -14,7 +14,6 @@ from typing import Any
 from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.client.outage_file import NO_CLUSTER
 from dfs.disk.keys import WARNING, DiskKeys
@@ -30,6 +29,7 @@ from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name

@@ -11,10 +11,10 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from dfs.client.api import connect
-from dfs.client.concurrency import pause
 from dfs.disk.errors import DiskError
 from dfs.raft.survivor import next_epoch
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, member_name

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from dfs.client.admin.status import ask
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
 from dfs.client.health.outages import PASSING, SYMPTOMS, problem_of, rank
 from dfs.protocol.messages import Done, OutageCause, ReportOutage, ServeOutage
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import labels
 from dfs.serve.machine import Machine

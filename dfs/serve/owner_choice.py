@@ -14,13 +14,13 @@ from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Verdict
 from dfs.client.admin.replica_lists import ReplicaLists
 from dfs.client.api import connect
-from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError
 from dfs.protocol.lineage import contains
 from dfs.protocol.messages import EndForks, Fork, LineageReport, NodeInfo
 from dfs.protocol.messages.forks import MAX_FORKS
 from dfs.protocol.values import LOST, NodeState
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA

@@ -23,7 +23,6 @@ from zope.interface import implementer
 
 from dfs.client.admin.invitations import make_invitation
 from dfs.client.api import connect
-from dfs.client.concurrency import cancellable, gather, pause
 from dfs.client.logins import Login
 from dfs.protocol.connecting import dial
 from dfs.protocol.connecting.listen import ServerFactory
@@ -33,6 +32,7 @@ from dfs.protocol.messages import AskPeer, PeerMember, PeerState
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import cancellable, gather, pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import machine_of

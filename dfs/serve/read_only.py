@@ -14,7 +14,6 @@ from contextlib import closing, suppress
 from attrs import evolve, frozen
 
 from dfs.client.api import ClientOptions, connect
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.disk import failed_sync
@@ -30,6 +29,7 @@ from dfs.protocol.values import NodeState
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.survivor import LogEnd, go_on_alone, log_end
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name

@@ -14,7 +14,6 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.client.admin.status import ask_all, leader_of
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.disk.errors import NotFound
 from dfs.metaserver.lineage_file import MemberLineage
@@ -22,6 +21,7 @@ from dfs.protocol.lineage import Lineage, Order, compare, have_parted
 from dfs.protocol.messages import EndForks, LineageReport, Status
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, disk_of

@@ -8,8 +8,8 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
-from dfs.client.concurrency import pause
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA

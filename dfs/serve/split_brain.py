@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from dfs.client.admin.status import ask
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.messages import GetStatus, NodeInfo, Status
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.machine import Machine
 from dfs.serve.network import LIKELY_MEMBER_PORTS

@@ -10,13 +10,13 @@ from contextlib import asynccontextmanager
 
 from attrs import evolve, frozen
 
-from dfs.client.concurrency import pause
 from dfs.disk.errors import DiskError
 from dfs.metaserver.damaged_tables import has_tables, was_damaged
 from dfs.metaserver.lineage_file import MemberLineage, read_member
 from dfs.raft.errors import RaftError
 from dfs.raft.survivor import LogEnd, go_on_alone, log_end, next_epoch
 from dfs.runtime.address import Address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, disk_of, member_name

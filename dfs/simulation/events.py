@@ -20,12 +20,12 @@ from twisted.internet.defer import Deferred
 from dfs.client import EventRule, Properties
 from dfs.client import event_rules as rules
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.client.events.documents import Document
 from dfs.client.events.sender import Posted, Sender
 from dfs.client.s3_metadata import with_tags
 from dfs.protocol.messages import PollNotifications
+from dfs.runtime.concurrency import pause
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.faults import Faults

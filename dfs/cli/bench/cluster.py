@@ -12,10 +12,10 @@ from typing import Any
 from attrs import field, frozen
 
 from dfs.client.api import Client
-from dfs.client.concurrency import gather
 from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import FileNotFound
 from dfs.protocol.values import NodeState
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
 
 MIB = 1 << 20

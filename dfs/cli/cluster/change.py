@@ -25,7 +25,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client.admin.members import NoSuchMember
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 END_TIMEOUT = 10.0

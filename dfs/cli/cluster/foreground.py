@@ -15,7 +15,7 @@ from dfs.cli.cluster.processes import last_words, running_pid, stop
 from dfs.cli.connect import cluster_folder, is_starting, key_login
 from dfs.cli.errors import CommandFailed
 from dfs.cli.first_key import FirstKey, from_environment
-from dfs.client.concurrency import pause
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.supervisor import Ending, Supervisor, stop_signals
 

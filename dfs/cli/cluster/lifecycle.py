@@ -25,7 +25,6 @@ from dfs.client import logins
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import look
 from dfs.client.admin.status import status as status_document
-from dfs.client.concurrency import cancellable, pause
 from dfs.client.errors import DFSError
 from dfs.client.health.judge import judge
 from dfs.disk.errors import DiskError, Exists, Locked
@@ -35,6 +34,7 @@ from dfs.protocol.errors import VersionMismatch
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.values import Purpose, Role, cluster_id_of
+from dfs.runtime.concurrency import cancellable, pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import KEY_FILE

@@ -13,13 +13,13 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.disk.errors import DiskError, Exists
 from dfs.disk.keys import KEY, MAX_KEYS, WARNING, DiskKeys, WrongKey, key_id
 from dfs.disk.real import RealDisk, translated
 from dfs.protocol.messages import ChunkServerInfo
 from dfs.protocol.security.keys import replace_file, write_key_file
 from dfs.protocol.values import NodeState
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.owners import copy_access
 

@@ -14,10 +14,10 @@ from dfs.cli.files.find import files, named, sole
 from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, printable
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.client.errors import FileNotFound
 from dfs.client.remote_file import RemoteFile
 from dfs.protocol.values import PIECE
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 POLL = 0.5  # seconds between two looks at a file that is followed

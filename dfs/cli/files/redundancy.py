@@ -16,7 +16,6 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files.folders import folder_named
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.client.health.layout import Layout
 from dfs.client.health.survival import limits_of_promise, of_names, promise
 from dfs.protocol.errors import BadRequest
@@ -32,6 +31,7 @@ from dfs.protocol.redundancy import (
     machines_survived,
     policy_for,
 )
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.units import format_size
 

@@ -18,7 +18,6 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_error, print_json, printable, show_time
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.client.errors import Unavailable
 from dfs.client.events.documents import s3_record
 from dfs.client.events.sender import FIRST_PAUSE, LONGEST_PAUSE
@@ -30,6 +29,7 @@ from dfs.gateway.notify.delivery import Webhook
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages.history import Cause, ChangeKind
 from dfs.protocol.security.keys import replace_file
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 

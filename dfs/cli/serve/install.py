@@ -24,8 +24,8 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.cli.serve import invite, welcome
 from dfs.cli.serve.announcer import log_in
-from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk
 from dfs.runtime.options import DISK_KEY_FILE

@@ -20,7 +20,6 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import count, print_json
 from dfs.client.api import Client
-from dfs.client.concurrency import pause
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.real import sync_folder_descriptor
@@ -29,6 +28,7 @@ from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.concurrency import pause
 from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk
 from dfs.runtime.units import format_size
 from dfs.serve import network

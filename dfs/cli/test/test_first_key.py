@@ -12,8 +12,8 @@ from dfs.cli.errors import UsageError
 from dfs.cli.first_key import FirstKey, from_environment
 from dfs.cli.parse import parse
 from dfs.client.api import connect
-from dfs.client.concurrency import gather
 from dfs.protocol.security.logins import signing_key
+from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 

@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator
 from attrs import evolve
 
 from dfs.client.admin.nodes import Operator
-from dfs.client.concurrency import pause
 from dfs.client.context import Context
 from dfs.client.download.download import download_to_stream
 from dfs.client.progress import Meter
@@ -23,6 +22,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.backup_file import BLOCK, BackupHead, seal_block
 from dfs.protocol.errors import ClusterFull, InternalError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE, NodeState
+from dfs.runtime.concurrency import pause
 
 PARALLEL = 2  # chunks in flight
 REPORTS_TIMEOUT = 30.0  # seconds to wait until a new leader knows the space of all disks

@@ -14,13 +14,13 @@ from attrs import frozen
 
 from dfs.client.admin.recovery import Candidate
 from dfs.client.admin.replica_lists import Outline, ProgressLog, ReplicaLists, Server, position
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
 from dfs.codec import erasure
 from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.messages import BACKUP_PART, CommittedChunk, DescribedReplica, HeldReplica
 from dfs.protocol.redundancy import ShardLabel, chunk_of, data_of, is_shard, position_of
 from dfs.protocol.values import parse_label_name
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
 
 PROBES_PER_SERVER = 8  # in one round; the last round reads so many in vain

@@ -14,7 +14,6 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from attrs import evolve, frozen
 
 from dfs.client.admin.survey import Part
-from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.destination import Destination, MemoryDestination
 from dfs.client.download.replicas import ChunkRange, open_replica
@@ -24,6 +23,7 @@ from dfs.protocol.errors import FileNotFound, Forbidden, ReplicaCorrupt, Replica
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
 from dfs.protocol.redundancy import chunk_of, is_shard, position_of
 from dfs.protocol.values import FileId, NodeState, chunk_id
+from dfs.runtime.concurrency import gather
 
 
 class Damage(enum.StrEnum):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dfs.client.concurrency import cancellable, pause
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.protocol.messages import (
@@ -22,6 +21,7 @@ from dfs.protocol.messages import (
     Members,
     TransferLeadership,
 )
+from dfs.runtime.concurrency import cancellable, pause
 
 POLL = 0.2
 """Seconds between questions how far a learner is."""

@@ -12,7 +12,6 @@ from attrs import Factory, define
 from twisted.internet.defer import Deferred
 
 from dfs.client.admin.status import TIMEOUT, Look, Via, alarms_of, ask, best_view, look, outages_of
-from dfs.client.concurrency import cancellable, gather
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
@@ -63,6 +62,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.metrics import UploadLoad
 from dfs.protocol.values import NodeState
+from dfs.runtime.concurrency import cancellable, gather
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline

@@ -6,13 +6,13 @@ import re
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
-from dfs.client.concurrency import pause
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, Unavailable
 from dfs.client.event_rules import TARGET_NAME, check_all
 from dfs.client.folders import under
 from dfs.protocol import messages as m
 from dfs.protocol.messages.notify import MAX_TARGET_LENGTH
+from dfs.runtime.concurrency import pause
 
 TEST_WAIT = 45.0  # seconds: enough for a new sender to take over, and for a target to time out
 NO_SENDER = "no gateway runs, and notifications are sent by a gateway"

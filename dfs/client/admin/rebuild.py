@@ -35,7 +35,6 @@ from dfs.client.admin.replica_lists import (
     Server,
     missing_chunks,
 )
-from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
 from dfs.codec.compile import Malformed
 from dfs.protocol.connecting.dial import connect
@@ -66,6 +65,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.forks import MAX_FORKS, with_witness
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
+from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import Runtime
 
 Item = TypeVar("Item")

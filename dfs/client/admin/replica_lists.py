@@ -18,7 +18,6 @@ from typing import Generic, NamedTuple, TypeVar
 from attrs import define, field, frozen
 
 from dfs.client.admin.recovery import Candidate, Histories
-from dfs.client.concurrency import gather, pause
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.receive import ChunkSink, Expected
 from dfs.client.errors import DFSError, Unavailable, WrongCluster
@@ -40,6 +39,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.rebuild import INDEX_ROW
 from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.protocol.values import FileId, Generation, Purpose, Role, cluster_id_of
+from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import Runtime
 
 Row = TypeVar("Row")

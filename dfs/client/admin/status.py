@@ -16,7 +16,6 @@ from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
 from dfs.client.admin.mirrors import status_of
-from dfs.client.concurrency import after, at_most, cancel_each, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.client.health.advice import START_SERVE
@@ -50,6 +49,7 @@ from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
 from dfs.runtime.cleanup import Afterwards
+from dfs.runtime.concurrency import after, at_most, cancel_each, cancellable
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 

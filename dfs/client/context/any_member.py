@@ -10,7 +10,6 @@ from typing import Any
 
 from attrs import define
 
-from dfs.client.concurrency import cancellable
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import (
@@ -24,6 +23,7 @@ from dfs.protocol.messages import (
     ListFiles,
     ListFilesAt,
 )
+from dfs.runtime.concurrency import cancellable
 
 #: The request for the leader: the same for any member, and its answer.
 AT: dict[type[Any], tuple[type[Any], type[Any]]] = {

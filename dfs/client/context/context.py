@@ -11,7 +11,6 @@ from weakref import proxy
 from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
-from dfs.client.concurrency import ByteSemaphore, after, at_most, cancellable
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.local_files import LocalFiles
@@ -47,6 +46,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.files import OpenRange
 from dfs.protocol.messages.table import rights_of
 from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
+from dfs.runtime.concurrency import ByteSemaphore, after, at_most, cancellable
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 

@@ -8,9 +8,9 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from dfs.client.concurrency import at_most, cancellable
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.messages import ReportCorrupt
+from dfs.runtime.concurrency import at_most, cancellable
 
 _log = Logger()
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from attrs import define, evolve
 
 from dfs.client import logins
-from dfs.client.concurrency import cancellable
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetAccess
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.logins import Login
+from dfs.runtime.concurrency import cancellable
 from dfs.runtime.interfaces import Runtime
 
 

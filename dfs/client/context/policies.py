@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from dfs.client.concurrency import locked
 from dfs.protocol.messages import FolderPolicy, GetPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
 from dfs.protocol.values import CopiesChosenBy, FileSpec
+from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
 FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one

@@ -6,9 +6,9 @@ from itertools import count
 
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import pause
 from dfs.client.context import Context
 from dfs.runtime.backoff import full_jitter
+from dfs.runtime.concurrency import pause
 
 LONGEST_PAUSE = 2.0
 

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
-from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone
@@ -31,6 +30,7 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
 PAGE = 64  # chunks that are listed at once; as many such pages are kept

@@ -27,7 +27,6 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList, succeed
 from zope.interface import implementer
 
-from dfs.client.concurrency import ByteSemaphore, gather
 from dfs.client.context import Context
 from dfs.client.destination import FileDestination, MemoryDestination, PieceDestination
 from dfs.client.download.chunk_map import ChunkMap, ChunkWalk
@@ -39,6 +38,7 @@ from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
 from dfs.protocol.values import CHUNK_SIZE, Properties
+from dfs.runtime.concurrency import ByteSemaphore, gather
 from dfs.runtime.interfaces import IThreads
 
 InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)

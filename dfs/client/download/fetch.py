@@ -18,7 +18,6 @@ from functools import partial
 from attrs import define, field
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import cancellable, every, unless_late
 from dfs.client.context import Context
 from dfs.client.context.context import LARGE
 from dfs.client.destination import Destination
@@ -33,6 +32,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorrupt
 from dfs.protocol.values import NodeState
+from dfs.runtime.concurrency import cancellable, every, unless_late
 
 BESIDE = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
 LOOK = 1.0  # seconds between looks at the pace of a read

@@ -14,7 +14,6 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.client.destination import Destination
 from dfs.client.download.receive import ChunkSink, Expected
@@ -23,6 +22,7 @@ from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
 from dfs.protocol.values import PIECE, FileId, NodeState
+from dfs.runtime.concurrency import cancellable
 
 RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, NodeState.SUSPECT: 3}
 """By the state of the node; those that are not named come last."""

@@ -18,7 +18,6 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
-from dfs.client.concurrency import after, at_most, cancel_all, cancellable, gather
 from dfs.client.context import Context
 from dfs.client.destination import Destination, PieceDestination, write_to
 from dfs.client.download.fetch import Fetch, Tries
@@ -28,6 +27,7 @@ from dfs.codec import erasure
 from dfs.protocol.digests import has_hash
 from dfs.protocol.messages import ChunkInfo, Replica, Stripe
 from dfs.protocol.values import BLOCK, PIECE, NodeState
+from dfs.runtime.concurrency import after, at_most, cancel_all, cancellable, gather
 
 WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
 SHUNNED = 5.0  # seconds for which a server is asked last after others had to stand in for its silence

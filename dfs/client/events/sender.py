@@ -23,7 +23,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, HistoryGone
 from dfs.client.event_rules import asks_for
 from dfs.client.events.documents import Document, for_webhook
@@ -31,6 +30,7 @@ from dfs.client.watch import POLL, FileEvent, events_of
 from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
 from dfs.protocol.messages.notify import MAX_EVENT_NAME
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 

@@ -6,11 +6,11 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from dfs.client.concurrency import pause
 from dfs.client.errors import BadName, BadRequest, PermissionDenied, Unavailable
 from dfs.client.oidc.discovery import is_address
 from dfs.client.oidc.fetch import fetch
 from dfs.protocol.security.logins import Login
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 TIMEOUT = 40.0  # the gateway may call the provider three times

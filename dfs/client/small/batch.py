@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
-from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.codec.record import record
 from dfs.protocol.errors import InternalError
@@ -13,6 +12,7 @@ from dfs.protocol.interfaces import Block, IConnection
 from dfs.protocol.messages import ChunkOutcome, ChunksWritten, PutChunks
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Generation, Target
+from dfs.runtime.concurrency import cancellable
 
 Outcome = TypeVar("Outcome")
 

@@ -15,7 +15,6 @@ from weakref import proxy
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.download.replicas import ranks
@@ -70,6 +69,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import length_of
+from dfs.runtime.concurrency import cancellable
 
 ASKED_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""

@@ -31,12 +31,12 @@ from botocore.session import Session
 from botocore.utils import parse_timestamp
 from xxhash import xxh3_128
 
-from dfs.client.concurrency import pause
 from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
 from dfs.client.sync.objects import IN_PARTS, recorded_md5
 from dfs.client.sync.route import RequestFailed
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock

@@ -16,7 +16,6 @@ from typing import Any, Literal
 from attrs import define, evolve, frozen
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import gather
 from dfs.client.download.download import is_partial
 from dfs.client.errors import BadName, DFSError, LocalFileError
 from dfs.client.names import check_name
@@ -26,6 +25,7 @@ from dfs.client.walk import Skipped, owner_of
 from dfs.disk.real import PERMISSIONS
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties
+from dfs.runtime.concurrency import gather
 
 OTHERS = 0o077
 """The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""

@@ -10,13 +10,13 @@ from typing import Any
 from attrs import Factory, define, field, frozen
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import ByteSemaphore, for_each, locked, pause
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.options import TransferOptions
+from dfs.runtime.concurrency import ByteSemaphore, for_each, locked, pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 

@@ -16,7 +16,6 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
 from dfs.client.many import Ended
 from dfs.client.progress import Progress
@@ -26,6 +25,7 @@ from dfs.client.sync.disk import DiskRoute, ToDisk
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import Route
 from dfs.client.walk import Skipped
+from dfs.runtime.concurrency import gather
 
 AT_ONCE = 16  # deletions, and changes of times
 

@@ -3,7 +3,7 @@ has waited through an outage reckons too late a time."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.concurrency import gather
+from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 

@@ -13,7 +13,6 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from dfs.client.concurrency import ByteSemaphore, at_most, cancel_all, cancellable, gather, holding_any
 from dfs.client.context.session import IDLE_MS, Session
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.receive import HIGH_WATER, ChunkSink, Expected
@@ -29,6 +28,7 @@ from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import IBlockSink
 from dfs.protocol.values import FileId, Generation, Grant, GrantKind, NodeNumber, Target
+from dfs.runtime.concurrency import ByteSemaphore, at_most, cancel_all, cancellable, gather, holding_any
 
 
 class ConcurrencyTests(SynchronousTestCase):

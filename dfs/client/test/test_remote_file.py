@@ -7,12 +7,12 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import pause
 from dfs.client.download.test.test_download import DATA, DownloadCase, collect
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.remote_file import FRESH, LARGEST_WINDOW, RemoteFile
 from dfs.client.test.fakes import CHUNK, sample
 from dfs.protocol import messages as m
+from dfs.runtime.concurrency import pause
 
 LARGE = sample(3 * LARGEST_WINDOW + 5)
 

@@ -10,7 +10,6 @@ from typing import TypeVar
 from attrs import evolve
 from twisted.logger import Logger
 
-from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.download.chunk_map import ChunkMap, is_composed
 from dfs.client.download.read import read_chunk
@@ -59,6 +58,7 @@ from dfs.protocol.values import (
     file_digest,
     with_checksums,
 )
+from dfs.runtime.concurrency import gather
 
 _log = Logger()
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import AllocateChunks, Placement, Placements, Preference, ReplaceChunk, UploadGranted
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
 AHEAD = 16  # indexes asked for at once

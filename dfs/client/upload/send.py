@@ -17,13 +17,13 @@ from twisted.internet.interfaces import IPushProducer
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.client.concurrency import Gate, cancellable
 from dfs.client.upload.known_hash import chunk_digest
 from dfs.client.upload.sources import READ, ChunkBody
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import Cancelled, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IConnection, IPut
 from dfs.protocol.messages import ChunkWritten, PutChunk
+from dfs.runtime.concurrency import FlowSwitch, cancellable
 from dfs.runtime.interfaces import IThreads
 
 R = TypeVar("R")
@@ -33,7 +33,7 @@ R = TypeVar("R")
 class GateProducer:
     """Lets a transport shut and open a gate."""
 
-    def __init__(self, gate: Gate) -> None:
+    def __init__(self, gate: FlowSwitch) -> None:
         self._gate = gate
 
     def pauseProducing(self) -> None:
@@ -107,7 +107,7 @@ class ChunkSender:
         self._content = content
         self._moved = moved
         self._sent = 0
-        self._gate = Gate()
+        self._gate = FlowSwitch()
         self._over = False
         self._put: IPut = connection.open_put(request, idle_timeout)
         self._node = request.targets[request.position].name

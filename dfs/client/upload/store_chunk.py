@@ -17,7 +17,6 @@ from functools import partial
 from attrs import evolve
 from twisted.logger import Logger
 
-from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
 from dfs.client.context.context import LARGE
 from dfs.client.context.retry_budget import RetryBudget
@@ -57,6 +56,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
+from dfs.runtime.concurrency import every, locked
 from dfs.runtime.locks import Semaphore
 
 _log = Logger()

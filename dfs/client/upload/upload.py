@@ -16,7 +16,6 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from dfs.client.concurrency import ByteSemaphore, gather, locked, pause
 from dfs.client.context import Context
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.progress import Meter, Observer
@@ -46,6 +45,7 @@ from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
+from dfs.runtime.concurrency import ByteSemaphore, gather, locked, pause
 from dfs.runtime.locks import Lock
 
 _log = Logger()

@@ -23,7 +23,6 @@ from attrs import evolve, frozen
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.concurrency import gather, pause
 from dfs.client.folders import is_marker
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_metadata import properties_of
@@ -33,6 +32,7 @@ from dfs.gateway.console.files import attachment
 from dfs.gateway.http import HttpError, Response, Write
 from dfs.gateway.memory import Share, busy, stream
 from dfs.protocol.messages import FileInfo, Right
+from dfs.runtime.concurrency import gather, pause
 
 MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
 ENTRY = 750  # bytes of memory that one file takes beside its name

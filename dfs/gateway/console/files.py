@@ -13,7 +13,6 @@ from urllib.parse import quote
 from dfs.client import s3_metadata as metadata
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.concurrency import gather
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
@@ -28,6 +27,7 @@ from dfs.gateway.s3.auth.signature import UNSIGNED, Signature
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.protocol.messages import FileInfo, Right
+from dfs.runtime.concurrency import gather
 from dfs.runtime.units import format_size
 
 MEDIA = {

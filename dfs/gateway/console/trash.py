@@ -17,7 +17,6 @@ from attrs import define, frozen
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
-from dfs.client.concurrency import gather, pause
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.health.words import sentence_of, trash_warning
 from dfs.client.undo import Difference
@@ -26,6 +25,7 @@ from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import FileInfo, TrashOrder, Version, VersionPage
 from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.concurrency import gather, pause
 
 MAX_FILES = 60_000  # that one request holds at a time
 MAX_TRASHED = 200_000  # the newest, that one search looks at

@@ -11,7 +11,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.client.admin.notify import label
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.events.sender import Connect, Sender
 from dfs.client.health import Health, Problem, ProblemKind, Tone
@@ -24,6 +23,7 @@ from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.ticker import IDLE_TEMPO, until_next
 

@@ -8,7 +8,6 @@ from xml.etree.ElementTree import Element
 
 from attrs import evolve
 
-from dfs.client.concurrency import gather
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import conditions, locks, versions
 from dfs.gateway.s3.call import MAX_PAGE, Bucket, Call
@@ -16,6 +15,7 @@ from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, Forbidden, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages.history import Version
+from dfs.runtime.concurrency import gather
 
 AT_ONCE = 128
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from functools import partial
 
-from dfs.client.concurrency import pause
 from dfs.client.event_rules import asks_for, check, elements_of, rule_from_xml
 from dfs.client.events.documents import for_listener
 from dfs.client.watch import POLL, events_of
@@ -15,6 +14,7 @@ from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.errors import BadRequest, Busy
 from dfs.protocol.messages.events import LISTEN_MS, EventRule
+from dfs.runtime.concurrency import pause
 
 MAX_LISTENERS = 64  # of one gateway process
 BLANK = 2.0  # seconds between two blanks, by which both sides notice that the other is gone

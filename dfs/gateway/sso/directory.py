@@ -7,12 +7,12 @@ from contextlib import suppress
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
-from dfs.client.concurrency import gather, pause
 from dfs.gateway.services import Services
 from dfs.gateway.sso.issuer import Issuer
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.messages import Outage
 from dfs.protocol.messages.sign_on import MAX_REASON
+from dfs.runtime.concurrency import gather, pause
 
 CHECK_INTERVAL = 30.0
 FAILURES = 2  # in a row make an outage, so that a provider can restart unnoticed

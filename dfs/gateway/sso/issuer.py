@@ -7,13 +7,13 @@ from base64 import b64encode
 from collections.abc import Mapping
 from urllib.parse import quote_plus, urlencode
 
-from dfs.client.concurrency import cancellable, locked, pause
 from dfs.client.oidc.claims import Claims
 from dfs.client.oidc.fetch import Answer, fetch
 from dfs.gateway.sso import id_tokens
 from dfs.gateway.sso.id_tokens import PublicKey, UnknownSigner
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import Registration
+from dfs.runtime.concurrency import cancellable, locked, pause
 from dfs.runtime.errors import DeadlineExceeded, ThreadsStopped
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Lock

@@ -3,11 +3,11 @@
 from hashlib import sha256
 
 from dfs.chunkserver.test.fakes import held_by
-from dfs.client.concurrency import gather
 from dfs.client.test.fakes import sample
 from dfs.gateway.memory import Share
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
+from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings
 
 

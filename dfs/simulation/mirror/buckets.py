@@ -12,7 +12,6 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
-from dfs.client.concurrency import at_most
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror.catalog import path_of
@@ -22,6 +21,7 @@ from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
+from dfs.runtime.concurrency import at_most
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of

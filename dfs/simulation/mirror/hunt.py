@@ -10,10 +10,10 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from dfs.client.concurrency import gather
 from dfs.client.errors import DFSError
 from dfs.client.sync.mirror.options import INTERVAL
 from dfs.client.sync.mirror.rounds import MASS_DELETE
+from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import CommandFailed
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.mirror.ages import Ages

@@ -11,11 +11,11 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.client.concurrency import pause
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.protocol.security.logins import Login
+from dfs.runtime.concurrency import pause
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import raft_term
 from dfs.simulation.cluster.nodes import SimulatedNode

@@ -12,8 +12,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.client.concurrency import gather
 from dfs.protocol.limits import IDLE_BULK_TIMEOUT, PING_INTERVAL
+from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.scenarios.networks import MIB, within
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check

@@ -11,9 +11,9 @@ from typing import Any, Protocol
 from attrs import evolve
 
 from dfs.client import Client, Properties, Source
-from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, FileExists, FileGone, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.limits import MAX_SMALL
+from dfs.runtime.concurrency import pause
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.history.versions import CHANGING, Condition, Effect, State, Version, VersionHistory
 from dfs.simulation.world.dice import Dice

@@ -10,11 +10,11 @@ from typing import Any
 from attrs import evolve
 
 from dfs.client import Client
-from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError, FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
 from dfs.metaserver.tables.folders import STEP
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FilePage, ListFiles, Usage
 from dfs.protocol.values import TAG, Properties
+from dfs.runtime.concurrency import gather, pause
 from dfs.simulation.history.folders import EXPIRING, FREE, LIMITED, Outcome, Tree
 from dfs.simulation.history.versions import CHANGING, VersionHistory
 from dfs.simulation.workload.changes import Act, always

@@ -11,9 +11,9 @@ from contextlib import suppress
 from itertools import count
 
 from dfs.client import Client, Lock, Properties, Provenance, Schedule
-from dfs.client.concurrency import pause
 from dfs.client.errors import BadTime, DFSError, FileNotFound, HistoryGone, Locked
 from dfs.protocol.messages import FileInfo, Moment, PastUsage
+from dfs.runtime.concurrency import pause
 from dfs.simulation.history.versions import CHANGING
 from dfs.simulation.workload.changes import Act
 from dfs.simulation.world.dice import Dice

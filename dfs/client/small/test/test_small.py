@@ -8,7 +8,6 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.concurrency import gather
 from dfs.client.results import UploadResult
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.protocol import messages as m
@@ -23,6 +22,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_STRANGER_BODY, MAX_TOGETHER
 from dfs.protocol.messages.table import encode
 from dfs.protocol.values import OwnProperty, Properties
+from dfs.runtime.concurrency import gather
 
 
 class SmallFileTests(SynchronousTestCase):

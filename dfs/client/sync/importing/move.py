@@ -28,7 +28,6 @@ from typing import TypeVar
 
 from attrs import Factory, define, evolve, frozen
 
-from dfs.client.concurrency import for_each, pause
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, Unavailable
 from dfs.client.health.words import count
 from dfs.client.sync.bucket import Refused, Replaced
@@ -41,6 +40,7 @@ from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Copy, Name, VersionImport
 from dfs.client.sync.s3 import FromBucket
 from dfs.protocol.errors import FileTooLarge
+from dfs.runtime.concurrency import for_each, pause
 
 T = TypeVar("T")
 

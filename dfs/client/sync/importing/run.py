@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from attrs import evolve
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import pause
 from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.health import Health
 from dfs.client.health.words import count, listed, rounded, sentence_of
@@ -20,6 +19,7 @@ from dfs.client.sync.importing.room import TOO_FULL, Drives, Reclaimable, Space,
 from dfs.client.sync.importing.transient import check_lasting
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size

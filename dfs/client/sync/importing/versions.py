@@ -14,7 +14,6 @@ from typing import Any, TypeVar
 from attrs import Factory, define, evolve, frozen
 from xxhash import xxh3_128
 
-from dfs.client.concurrency import for_each, locked
 from dfs.client.errors import (
     ChunkUnreadable,
     ClusterFull,
@@ -41,6 +40,7 @@ from dfs.client.sync.s3 import Arrival, FromBucket
 from dfs.protocol.messages import ChunkInfo, Retention, Version
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHECKSUM, NOTHING, NodeState, Provenance
+from dfs.runtime.concurrency import for_each, locked
 from dfs.runtime.locks import Semaphore
 
 T = TypeVar("T")

@@ -9,7 +9,6 @@ from functools import partial
 from attrs import evolve, frozen
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import pause
 from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
 from dfs.client.health.words import count
 from dfs.client.history import Difference
@@ -25,6 +24,7 @@ from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
 from dfs.protocol.messages import ALL_BUCKETS, Moment
 from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
 NOTICED = 2 * WATCH_EVERY

@@ -16,7 +16,6 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import for_each
 from dfs.client.errors import (
     BadRequest,
     ClusterFull,
@@ -43,6 +42,7 @@ from dfs.client.sync.mirror.views import BucketView, may_have_lost_lock, saved_l
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey, SavedUsers
 from dfs.protocol.values import Lock, LockMode
+from dfs.runtime.concurrency import for_each
 from dfs.runtime.errors import CommandFailed, UsageError
 
 BUCKETS_AT_ONCE = 4

@@ -22,7 +22,6 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import gather, locked
 from dfs.client.errors import (
     BadRequest,
     ChunkUnreachable,
@@ -43,6 +42,7 @@ from dfs.client.sync.mirror.places import Place, comparison, stored_entry
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
+from dfs.runtime.concurrency import gather, locked
 from dfs.runtime.locks import Semaphore
 
 MAX_OWED = 1000

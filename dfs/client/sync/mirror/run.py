@@ -10,7 +10,6 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import after, at_most, gather, pause
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
@@ -23,6 +22,7 @@ from dfs.client.sync.mirror.state import State, source_of
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
 from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
+from dfs.runtime.concurrency import after, at_most, gather, pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
 LONGEST_REST = 3600.0

@@ -21,7 +21,6 @@ from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.base import BaseClient
-from dfs.client.concurrency import after, at_most, cancel_all, pause
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.folders import under
 from dfs.client.results import RoundResult
@@ -37,6 +36,7 @@ from dfs.client.sync.options import S3, SCHEME
 from dfs.protocol.lineage import contains
 from dfs.protocol.messages import Mirror, MirrorBucket, MirrorBucketPage, MirrorStep
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
+from dfs.runtime.concurrency import after, at_most, cancel_all, pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
 BUCKETS_AT_ONCE = 8

@@ -12,7 +12,6 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.concurrency import ByteSemaphore, pause
 from dfs.client.errors import BadName, BadRequest, LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.test.fake_servers import FakePut
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
@@ -34,6 +33,7 @@ from dfs.protocol.errors import (
     UploadGone,
 )
 from dfs.protocol.values import Description, Label, file_digest
+from dfs.runtime.concurrency import ByteSemaphore, pause
 
 PATH = "/data.bin"
 

@@ -14,7 +14,6 @@ from dfs.client.admin.mirrors import unprotected_document
 from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
-from dfs.client.concurrency import locked, pause
 from dfs.client.health import Advice, Health, Tone, Verdict
 from dfs.client.health.advice import needs_owner
 from dfs.client.health.survival import metadata_fate, metadata_sentence
@@ -28,6 +27,7 @@ from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
 from dfs.protocol.rights.judge import Principal
+from dfs.runtime.concurrency import locked, pause
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
 

@@ -4,7 +4,7 @@ import { fill, h, named, printable, size, svg } from "./ui.js";
 
 const CROWD = 16;  // more disks than this are drawn small
 const MAX_ARCS = 6;
-const LEAST_HEIGHT = 0.3;  // of the largest disk
+const MIN_HEIGHT = 0.3;  // of the largest disk
 
 /** `selection` says which disks are selected, and is told when one is pressed. */
 export function machines(all, selection) {
@@ -36,7 +36,7 @@ function disk(facts, largest, selection) {
   const { name, title, path, hardware, state, look, trouble, has_alarm, used, total, tight } = facts;
   const stored = total === null || tight ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
   const amount = state === "dead" ? used > 0 && `${size(used)} to heal` : stored, drawn = total ?? largest;
-  const height = `${100 * Math.max(LEAST_HEIGHT, drawn / largest)}%`;
+  const height = `${100 * Math.max(MIN_HEIGHT, drawn / largest)}%`;
   const share = tight?.taken ?? (used && used / drawn);
   const filled = share ? `max(3px, ${Math.min(100, 100 * share)}%)` : 0;
   const choice = { name, isSelected: selection.has(name), toggle: () => selection.toggle([name]) };

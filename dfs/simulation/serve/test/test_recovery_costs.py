@@ -6,10 +6,10 @@ from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.files.reader import ChunkReader
 from dfs.client.admin import rebuild, replica_lists
-from dfs.client.concurrency import gather
 from dfs.metaserver.requests import multipart
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.values import LOST
+from dfs.runtime.concurrency import gather
 from dfs.runtime.local_cluster import METADATA
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import THREE, ServeCase

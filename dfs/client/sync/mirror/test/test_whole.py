@@ -14,7 +14,6 @@ from dfs.cli.commands import audit
 from dfs.cli.commands.status import unprotected_lines
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.client.api import ClientOptions, connect
-from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, FileExists, Forbidden, Locked, PermissionDenied, PreconditionFailed
 from dfs.client.results import RoundResult
@@ -31,6 +30,7 @@ from dfs.metaserver.tables import unprotected
 from dfs.protocol import messages as m
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import MAX_OWN, LockMode, Properties
+from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import SimulatedCluster
 
 RUN = "run all dfs:backup --from source --interval 1"

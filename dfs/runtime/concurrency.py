@@ -265,7 +265,7 @@ def after(work: Deferred[Any]) -> Deferred[None]:
     return ended
 
 
-class Gate:
+class FlowSwitch:
     """Open or closed: coroutines wait until it is open.  The producer side of a transport's flow control."""
 
     def __init__(self) -> None:
