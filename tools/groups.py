@@ -43,7 +43,7 @@ LONGEST = (
 """The ends of the names of the tests on real processes that take longest.  They begin first."""
 STORIES = ("ReadmeTests.test_readme", "StoryTests.test_short_story")
 """The ends of the names of the tests on real processes that `make test` runs."""
-SIMULATED = ("dfs.simulation.", "dfs.test.crash.")
+SIMULATED = ("dfs.simulation.", "dfs.raft.test.simulator.", "dfs.test.crash.")
 """The packages of the group `simulated`."""
 
 

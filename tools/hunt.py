@@ -54,7 +54,7 @@ def by_module(name: str, *arguments: str) -> Callable[[Path, int], str]:
 
 def by_swarm(tree: Path, seeds: int) -> str:
     """Seeds from 0 on, up to the first violation: how many it took."""
-    command = [sys.executable, "-m", "dfs.simulation.consensus", "--first", "--json", "--seeds", f"0..{seeds - 1}"]
+    command = [sys.executable, "-m", "dfs.raft.test.simulator", "--first", "--json", "--seeds", f"0..{seeds - 1}"]
     done = subprocess.run(command, cwd=tree, env={"PYTHONPATH": str(tree)}, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1):
         return "error"
@@ -124,8 +124,8 @@ Layers = dict[str, Callable[[Path, int], str]]
 
 CORE: Layers = {
     "scripts": by_test("dfs.raft.core.test.test_scripts"),
-    "exhaustive": by_module("dfs.simulation.consensus.explore", "--states", "20000"),
-    "graphs": by_module("dfs.simulation.consensus.graphs"),
+    "exhaustive": by_module("dfs.raft.test.simulator.explore", "--states", "20000"),
+    "graphs": by_module("dfs.raft.test.simulator.graphs"),
     "swarm": by_swarm,
 }
 SYSTEM: Layers = {

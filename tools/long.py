@@ -47,7 +47,7 @@ def document(text: str) -> dict[str, Any]:
 
 def graphs(options: argparse.Namespace) -> Count:
     """Every directed graph of three nodes, every class of those of five (R09)."""
-    status, text = run("graphs", "-m", "dfs.simulation.consensus.graphs", "--all", "--json")
+    status, text = run("graphs", "-m", "dfs.raft.test.simulator.graphs", "--all", "--json")
     found = document(text)
     failed = len(found.get("violations", [])) or int(status != 0)
     return found.get("runs", 0) - failed, failed, f"{found.get('graphs', 0)} connectivity graphs"
@@ -55,7 +55,7 @@ def graphs(options: argparse.Namespace) -> Count:
 
 def exhaustive(options: argparse.Namespace) -> Count:
     """The small scopes of the core, searched to their end or for a million states each."""
-    status, text = run("explore", "-m", "dfs.simulation.consensus.explore", "--states", "1000000", "--json")
+    status, text = run("explore", "-m", "dfs.raft.test.simulator.explore", "--states", "1000000", "--json")
     scopes = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
     failed = sum(bool(scope["violation"]) for scope in scopes)
     what = f"{len(scopes)} scopes of the core, {sum(scope['states'] for scope in scopes):,} states"

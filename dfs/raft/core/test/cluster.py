@@ -26,7 +26,7 @@ from dfs.raft.core import (
 from dfs.raft.core.test.invariants import Invariants
 from dfs.raft.membership import decode_configuration
 from dfs.raft.messages import Entry, Message, SnapshotPiece, SnapshotProgress, SnapshotReply
-from dfs.simulation.consensus.disk import Disk
+from dfs.raft.test.simulator.disk import Disk
 
 
 @frozen

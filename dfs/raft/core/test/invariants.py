@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from dfs.raft.core import HardState, RaftCore, ReadState, Ready, Role
 from dfs.raft.messages import AppendReply, AppendRequest, Entry, Message, VoteReply, VoteRequest
-from dfs.simulation.consensus.disk import Disk
+from dfs.raft.test.simulator.disk import Disk
 
 
 def holds(disk: Disk, entry: Entry) -> bool:

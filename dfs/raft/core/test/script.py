@@ -57,7 +57,7 @@ from dfs.raft.messages import (
     VoteReply,
     VoteRequest,
 )
-from dfs.simulation.consensus.member_states import NoRandomness
+from dfs.raft.test.simulator.member_states import NoRandomness
 
 INDENT = "    "
 KINDS: dict[str, Callable[..., Any]] = {

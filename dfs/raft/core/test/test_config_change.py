@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.core import Config, Refusal
 from dfs.raft.core.test.cluster import Cluster
 from dfs.raft.membership import AddLearner, Promote, Remove
-from dfs.simulation.consensus.member_states import NoRandomness
+from dfs.raft.test.simulator.member_states import NoRandomness
 
 
 class LimitTests(SynchronousTestCase):

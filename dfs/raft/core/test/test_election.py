@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.codec import encode_entry
 from dfs.raft.core import Config, Configuration, CoreHalted, HardState, LogView, RaftCore, SnapshotMark
 from dfs.raft.messages import AppendRequest, Entry, EntryKind, VoteReply, VoteRequest
-from dfs.simulation.consensus.member_states import NoRandomness
+from dfs.raft.test.simulator.member_states import NoRandomness
 
 
 class ElectionTests(SynchronousTestCase):

@@ -8,7 +8,7 @@ from dfs.raft.core import Config, RaftCore, SnapshotMark
 from dfs.raft.core.test.cluster import Cluster, Node
 from dfs.raft.core.types import Refusal
 from dfs.raft.membership import Remove, encode_configuration
-from dfs.simulation.consensus.member_states import NoRandomness
+from dfs.raft.test.simulator.member_states import NoRandomness
 
 
 class Slow(Cluster):

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.core import Config
 from dfs.raft.core.test.cluster import Cluster
 from dfs.raft.messages import AppendReply, AppendRequest
-from dfs.simulation.consensus.member_states import NoRandomness
+from dfs.raft.test.simulator.member_states import NoRandomness
 
 
 def history(*payloads, is_committed=False):

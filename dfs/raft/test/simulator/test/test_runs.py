@@ -11,9 +11,9 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core import Config
-from dfs.simulation.consensus import Plan, plan_of, run_plan, run_seed
-from dfs.simulation.consensus.group import Group
-from dfs.simulation.consensus.plan import ClientSettings, DiskSettings, NetworkSettings
+from dfs.raft.test.simulator import Plan, plan_of, run_plan, run_seed
+from dfs.raft.test.simulator.group import Group
+from dfs.raft.test.simulator.plan import ClientSettings, DiskSettings, NetworkSettings
 
 SEEDS = int(os.environ.get("DFS_CONSENSUS_SEEDS", "100"))
 
@@ -26,7 +26,7 @@ class SwarmTests(SynchronousTestCase):
         every property holds after every step, and within ten election time-outs of the heal (R09) one leader, equal
         logs and a fresh commit are back."""
         found = [(result.seed, result.violations) for result in map(run_seed, range(SEEDS)) if result.violations]
-        self.assertEqual(found, [], "repeat one with: python -m dfs.simulation.consensus --events --seed N")
+        self.assertEqual(found, [], "repeat one with: python -m dfs.raft.test.simulator --events --seed N")
 
     def test_the_swarm_reaches_what_it_should(self) -> None:
         """The drawn runs hold elections, crashes, lost tables, snapshots, repeated questions, losses and doubles."""
@@ -64,7 +64,7 @@ class TraceTests(SynchronousTestCase):
     def test_same_seed_same_trace(self) -> None:
         """A seed gives the same trace in other processes with other hash seeds."""
         script = (
-            "import json, sys; from dfs.simulation.consensus import run_seed;"
+            "import json, sys; from dfs.raft.test.simulator import run_seed;"
             "print(json.dumps([run_seed(seed).trace for seed in range(6)]))"
         )
         here = [run_seed(seed).trace for seed in range(6)]

@@ -16,12 +16,12 @@ from attrs import define, evolve, frozen
 from dfs.raft.core import HardState, Outgoing, RaftCore, Ready, Role, SnapshotMark
 from dfs.raft.membership import decode_configuration
 from dfs.raft.messages import Entry, SnapshotPiece, SnapshotProgress, SnapshotReply
-from dfs.simulation.consensus.checks import Checker, Seen
-from dfs.simulation.consensus.clock import TICK, Clock
-from dfs.simulation.consensus.disk import Disk
-from dfs.simulation.consensus.machine import StateMachine, decode
-from dfs.simulation.consensus.network import Network, Packet
-from dfs.simulation.consensus.plan import Plan
+from dfs.raft.test.simulator.checks import Checker, Seen
+from dfs.raft.test.simulator.clock import TICK, Clock
+from dfs.raft.test.simulator.disk import Disk
+from dfs.raft.test.simulator.machine import StateMachine, decode
+from dfs.raft.test.simulator.network import Network, Packet
+from dfs.raft.test.simulator.plan import Plan
 
 
 class Requester(Protocol):

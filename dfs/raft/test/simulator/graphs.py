@@ -9,7 +9,7 @@ has members that unseat leaders for ever, or a deposed leader that is listened t
 With unequal logs there may be no possible leader: the member that is well connected may lack a committed entry.
 Then the group must be safe, and live within TIME_OUTS election time-outs of the heal.
 
-``python -m dfs.simulation.consensus.graphs`` tries every graph of 3 nodes and a sample of those of 5, ``--all`` every
+``python -m dfs.raft.test.simulator.graphs`` tries every graph of 3 nodes and a sample of those of 5, ``--all`` every
 class of those of 5, each from the founding and led by each of its members at the cut.
 """
 
@@ -25,10 +25,10 @@ from typing import Any
 from attrs import evolve, frozen
 
 from dfs.raft.core import CoreHalted, Role
-from dfs.simulation.consensus.checks import Violated
-from dfs.simulation.consensus.clock import TICK
-from dfs.simulation.consensus.group import Group
-from dfs.simulation.consensus.plan import NAMES, ClientSettings, Plan
+from dfs.raft.test.simulator.checks import Violated
+from dfs.raft.test.simulator.clock import TICK
+from dfs.raft.test.simulator.group import Group
+from dfs.raft.test.simulator.plan import NAMES, ClientSettings, Plan
 from dfs.simulation.runs.run import writer
 
 
@@ -242,7 +242,7 @@ def parse_part(text: str) -> tuple[int, int]:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """See the module; the exit code is 1 where a graph fails."""
-    parser = argparse.ArgumentParser(prog="python -m dfs.simulation.consensus.graphs", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m dfs.raft.test.simulator.graphs", description=__doc__)
     parser.add_argument("--all", action="store_true", help="every class of graphs of five nodes, not a sample")
     parser.add_argument("--seeds", type=int, default=1, help="how often each is tried, with other timers")
     parser.add_argument("--part", type=parse_part, default=(0, 1), help="I/N: the I-th of N parts, from 0 on")

@@ -15,11 +15,11 @@ from collections.abc import Sequence
 from random import Random
 from typing import Protocol
 
-from dfs.simulation.consensus.checks import Violated
-from dfs.simulation.consensus.clock import Clock
-from dfs.simulation.consensus.machine import ANYBODY
-from dfs.simulation.consensus.member import Member
-from dfs.simulation.consensus.plan import ClientSettings
+from dfs.raft.test.simulator.checks import Violated
+from dfs.raft.test.simulator.clock import Clock
+from dfs.raft.test.simulator.machine import ANYBODY
+from dfs.raft.test.simulator.member import Member
+from dfs.raft.test.simulator.plan import ClientSettings
 
 
 class ClientContext(Protocol):

@@ -1,6 +1,6 @@
 """The Raft core alone, in a simulation of its own: a thousand times as many elections in the same time.
 
-Only :mod:`dfs.raft.core` is real.  ``python -m dfs.simulation.consensus --seeds 0..100`` runs groups with random
+Only :mod:`dfs.raft.core` is real.  ``python -m dfs.raft.test.simulator --seeds 0..100`` runs groups with random
 faults.
 
 ::
@@ -15,7 +15,7 @@ faults.
     explore.py   every order of events in small groups (a program); member_states.py: its states
 """
 
-from dfs.simulation.consensus.group import run_plan, run_seed
-from dfs.simulation.consensus.plan import Plan, plan_of
+from dfs.raft.test.simulator.group import run_plan, run_seed
+from dfs.raft.test.simulator.plan import Plan, plan_of
 
 __all__ = ["Plan", "plan_of", "run_plan", "run_seed"]

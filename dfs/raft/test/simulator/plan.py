@@ -81,7 +81,7 @@ class Plan:
 
     :ivar seconds: virtual, with faults.
     :ivar gap: mean milliseconds between two faults.
-    :ivar faults: how often each kind is chosen, by the name of its method in :mod:`dfs.simulation.consensus.faults`.
+    :ivar faults: how often each kind is chosen, by the name of its method in :mod:`dfs.raft.test.simulator.faults`.
     :ivar drift: each member's ticks are up to so many milliseconds too short or too long.
     """
 

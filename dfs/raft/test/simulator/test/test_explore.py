@@ -7,8 +7,8 @@ import os
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.core import HardState
-from dfs.simulation.consensus.explore import SCOPES, Scope, Search
-from dfs.simulation.consensus.member_states import TIME_OUT, MemberStates
+from dfs.raft.test.simulator.explore import SCOPES, Scope, Search
+from dfs.raft.test.simulator.member_states import TIME_OUT, MemberStates
 
 STATES = int(os.environ.get("DFS_CONSENSUS_STATES", "20000"))
 

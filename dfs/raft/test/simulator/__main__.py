@@ -1,4 +1,4 @@
-"""``python -m dfs.simulation.consensus --seeds 0..100 [--json] [--first] [--events]``: runs of a group of Raft cores.
+"""``python -m dfs.raft.test.simulator --seeds 0..100 [--json] [--first] [--events]``: runs of a group of Raft cores.
 
 The exit code is 1 where a run finds a violation; each violation is told with the command that repeats it.
 """
@@ -10,11 +10,11 @@ import json
 import sys
 from collections.abc import Sequence
 
-from dfs.simulation.consensus.group import run_seed
+from dfs.raft.test.simulator.group import run_seed
 from dfs.simulation.runs.report import Totals
 from dfs.simulation.runs.run import parse_seeds, prepare, writer
 
-COMMAND = "python -m dfs.simulation.consensus"
+COMMAND = "python -m dfs.raft.test.simulator"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

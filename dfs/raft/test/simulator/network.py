@@ -9,8 +9,8 @@ from attrs import evolve
 
 from dfs.raft.codec import decode_message, encode_message
 from dfs.raft.messages import Message
-from dfs.simulation.consensus.clock import Clock
-from dfs.simulation.consensus.plan import NetworkSettings
+from dfs.raft.test.simulator.clock import Clock
+from dfs.raft.test.simulator.plan import NetworkSettings
 
 LATE_SHARE = 0.02
 Packet = tuple[str, str, Message]

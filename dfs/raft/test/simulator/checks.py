@@ -14,8 +14,8 @@ from typing import Protocol
 
 from dfs.raft.core import Configuration, HardState, RaftCore, ReadState, Ready, Role
 from dfs.raft.messages import AppendReply, Entry, Message, VoteReply, VoteRequest
-from dfs.simulation.consensus.disk import Disk
-from dfs.simulation.consensus.machine import StateMachine
+from dfs.raft.test.simulator.disk import Disk
+from dfs.raft.test.simulator.machine import StateMachine
 
 
 class Violated(Exception):

@@ -7,7 +7,7 @@ to be delivered twice.  States that differ by the names of the members only are 
 Beside the members and packets a state holds what history must not forget: who led each term, and what was committed,
 with the term in which it was known first.
 
-``python -m dfs.simulation.consensus.explore --all`` searches every scope to its end and tells how many states it has.
+``python -m dfs.raft.test.simulator.explore --all`` searches every scope to its end and tells how many states it has.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 from attrs import frozen
 
 from dfs.raft.core import HardState
-from dfs.simulation.consensus.checks import Violated
-from dfs.simulation.consensus.member_states import (
+from dfs.raft.test.simulator.checks import Violated
+from dfs.raft.test.simulator.member_states import (
     ACTIONS,
     CRASH,
     HEARTBEAT,
@@ -345,7 +345,7 @@ class Search:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """See the module; the exit code is 1 where something is wrong."""
-    parser = argparse.ArgumentParser(prog="python -m dfs.simulation.consensus.explore", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m dfs.raft.test.simulator.explore", description=__doc__)
     parser.add_argument("--scope", choices=sorted(SCOPES), help="one scope only")
     parser.add_argument("--states", type=int, default=100_000, help="of each scope, about")
     parser.add_argument("--all", action="store_true", help="search each scope to its end")

@@ -10,10 +10,10 @@ from typing import Protocol
 from attrs import evolve
 
 from dfs.raft.membership import AddLearner, Promote, Remove
-from dfs.simulation.consensus.clock import TICK, Clock
-from dfs.simulation.consensus.member import BOUNDARIES, Member
-from dfs.simulation.consensus.network import Network
-from dfs.simulation.consensus.plan import Plan
+from dfs.raft.test.simulator.clock import TICK, Clock
+from dfs.raft.test.simulator.member import BOUNDARIES, Member
+from dfs.raft.test.simulator.network import Network
+from dfs.raft.test.simulator.plan import Plan
 from dfs.simulation.world.dice import Dice
 
 

@@ -11,13 +11,13 @@ from dfs.raft.codec import encode_entry
 from dfs.raft.core import Configuration, CoreHalted, Role
 from dfs.raft.membership import encode_configuration
 from dfs.raft.messages import EntryKind
-from dfs.simulation.consensus.checks import Checker, Violated
-from dfs.simulation.consensus.clients import Client, History
-from dfs.simulation.consensus.clock import TICK, Clock
-from dfs.simulation.consensus.faults import Faults
-from dfs.simulation.consensus.member import Member
-from dfs.simulation.consensus.network import Network, Packet
-from dfs.simulation.consensus.plan import NAMES, Plan, plan_of
+from dfs.raft.test.simulator.checks import Checker, Violated
+from dfs.raft.test.simulator.clients import Client, History
+from dfs.raft.test.simulator.clock import TICK, Clock
+from dfs.raft.test.simulator.faults import Faults
+from dfs.raft.test.simulator.member import Member
+from dfs.raft.test.simulator.network import Network, Packet
+from dfs.raft.test.simulator.plan import NAMES, Plan, plan_of
 from dfs.simulation.workload.plan import Result
 
 SETTLE_TIME_OUTS = 10
@@ -188,7 +188,7 @@ def run_plan(seed: int, plan: Plan, say: Say | None = None) -> Result:
         group.run()
     except (Violated, CoreHalted) as error:
         violations.append(f"at {group.clock.now} ms: {error}")
-    except Exception as error:  # noqa: BLE001 - whatever else a core raises is a defect, and the run tells it
+    except Exception as error:  # whatever else a core raises is a defect, and the run tells it
         violations.append(f"at {group.clock.now} ms: {type(error).__name__}: {error}")
     group.faults.counts.update({"message lost": group.network.lost, "message doubled": group.network.doubled})
     snapshots = sum(member.snapshots for member in group.members.values())

@@ -6,7 +6,7 @@ from itertools import permutations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.simulation.consensus.graphs import Cut, Verdict, able, classes, cuts, examine, links, summary
+from dfs.raft.test.simulator.graphs import Cut, Verdict, able, classes, cuts, examine, links, summary
 
 
 class DigraphTests(SynchronousTestCase):
@@ -52,7 +52,7 @@ class GraphTests(SynchronousTestCase):
 
     def test_a_sample_of_the_graphs_of_five(self) -> None:
         """R09: the same for every 480th of the 9,608 classes of graphs of five nodes; all of them with
-        ``python -m dfs.simulation.consensus.graphs --all``."""
+        ``python -m dfs.raft.test.simulator.graphs --all``."""
         self.assertEqual(summary(self._examine(5))["graphs"], 21)
 
     def test_nobody_able_is_seen(self) -> None:

@@ -17,8 +17,8 @@ from dfs.raft.codec import encode_entry
 from dfs.raft.core import Config, Configuration, HardState, RaftCore, Ready, Role, SnapshotMark, election, replication
 from dfs.raft.membership import AddLearner, Change, Promote, Remove, encode_configuration
 from dfs.raft.messages import AppendReply, Entry, EntryKind, Message, VoteReply, VoteRequest
-from dfs.simulation.consensus.checks import Violated
-from dfs.simulation.consensus.disk import Disk
+from dfs.raft.test.simulator.checks import Violated
+from dfs.raft.test.simulator.disk import Disk
 
 SYNC, TIME_OUT, PROPOSE, HEARTBEAT, CRASH = -1, -2, -3, -4, -5
 """Inputs that are no messages."""
