@@ -49,7 +49,7 @@ setup-system: setup
 	@$(RUN) tools/extras.py --system
 
 demo: setup
-	@$(RUN) -m dfs.cli.demo
+	@$(RUN) tools/demo.py
 
 test: setup
 	@$(RUN) tools/check.py --times $(N) $(if $(ONLY),-- $(ONLY))

@@ -12,5 +12,5 @@
   :mod:`~dfs.cli.minio_environment`, :mod:`~dfs.cli.minio_command`: the variables and the command of a MinIO container;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;
   :mod:`~dfs.cli.sync`, :mod:`~dfs.cli.mirror`; :mod:`~dfs.cli.history`: undo, snapshots, versions and locks;
-  :mod:`~dfs.cli.cluster`: `dfs cluster`; :mod:`~dfs.cli.bench`: `dfs bench`; :mod:`~dfs.cli.demo`: `make demo`.
+  :mod:`~dfs.cli.cluster`: `dfs cluster`; :mod:`~dfs.cli.bench`: `dfs bench`.
 """

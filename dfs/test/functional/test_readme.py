@@ -63,5 +63,5 @@ class DemoTests(ServeCase):
     def test_demo(self):
         """`make demo` stores files, and has them back after a kill, after the loss of a disk and after an undo."""
         self.command_timeout = 4 * TIMEOUT
-        done = self.execute([sys.executable, "-m", "dfs.cli.demo"])
+        done = self.execute([sys.executable, str(ROOT / "tools/demo.py")])
         self.assertEqual((done.returncode, done.stdout.count(b"Every byte is the same.")), (0, 3), done)
