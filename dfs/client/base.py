@@ -47,7 +47,7 @@ from dfs.client.recipes import RecipeQueue
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import open_small
+from dfs.client.small.transfer import open_small
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.upload import show_digest

@@ -24,7 +24,7 @@ from dfs.client.results import Ended as Ended  # programs import these two from 
 from dfs.client.results import Pair as Pair
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import HeldSource, get_small, open_small, read_local
+from dfs.client.small.transfer import HeldSource, get_small, open_small, read_local
 from dfs.client.small.write_files import Write, sync_file, write_files
 from dfs.client.upload.begin import (
     REPLACE,

@@ -26,7 +26,7 @@ from dfs.client.context.context import LARGE
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import upload_small
+from dfs.client.small.transfer import upload_small
 from dfs.client.upload.begin import UploadOptions, with_scheme
 from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream

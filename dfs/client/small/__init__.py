@@ -1,6 +1,6 @@
 """Files of one small chunk, many in one request.
 
-- :mod:`~dfs.client.small.small`: one small file up or down;
+- :mod:`~dfs.client.small.transfer`: one small file up or down;
 - :mod:`~dfs.client.small.requests`: the requests that they share, gathered by :mod:`~dfs.client.small.coalesce`;
 - :mod:`~dfs.client.small.batch`: one batch to one server;
 - :mod:`~dfs.client.small.shards`: the shards of a batch of coded files, to all of their servers;

@@ -6,7 +6,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.chunkserver.neighbour import KEEP_MAPPED
-from dfs.client.small import small
+from dfs.client.small import transfer
 from dfs.client.upload import shared
 from dfs.protocol.errors import FileExists
 from dfs.protocol.messages import StoreFiles
@@ -56,7 +56,7 @@ class NeighbourScenarios(ScenarioCase):
 
     def test_small_file_changes_after_its_hash(self):
         """No server hashes a small file in shared memory, but its CRC finds a byte that has changed (S83)."""
-        describe, spoilt = small.as_copy, []
+        describe, spoilt = transfer.as_copy, []
 
         def then_spoil(slot, *arguments):
             chunk = describe(slot, *arguments)
@@ -66,7 +66,7 @@ class NeighbourScenarios(ScenarioCase):
 
         async def script(env):
             _, client = await warmed(env)
-            self.patch(small, "as_copy", then_spoil)
+            self.patch(transfer, "as_copy", then_spoil)
             await put_all(env, client, [4096], "d/spoilt/")
             self.assertFalse(await findings(env))
             await env.check_readable()
