@@ -11,7 +11,7 @@ Each room knows those below it::
     transfer/    puts, gets and copies on the wire        upkeep/    scrub, compaction, quarantine
     store/       the replicas of the folder, for the reactor thread
     files/       what lies on the disk; blocking, called on threads
-    gate         who may read and write: tickets and grants
+    authorizer   who may read and write: tickets and grants
     errors  config  clock
 
 A put goes ``service`` -> ``transfer/put`` -> ``store/handles`` -> ``files/writer``.

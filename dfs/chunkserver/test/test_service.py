@@ -5,8 +5,8 @@ from __future__ import annotations
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver.authorizer import Authorizer
 from dfs.chunkserver.clock import ClusterClock
-from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.service import check_batch
 from dfs.chunkserver.test.fakes import CLUSTER, sha256_of
 from dfs.chunkserver.transfer.test.test_targets import targets
@@ -48,7 +48,9 @@ def shards(size: int = 19) -> PutShards:
 def check(request, now_ms=NOW_MS):
     clock = ClusterClock()
     clock.observe(now_ms, 0, leads=True)
-    check_batch(request, PeerInfo(Role.CLIENT, "", Purpose.BULK, b"", False, ""), Gate("", KEYS, clock, lambda: 0))
+    check_batch(
+        request, PeerInfo(Role.CLIENT, "", Purpose.BULK, b"", False, ""), Authorizer("", KEYS, clock, lambda: 0)
+    )
 
 
 class BatchTests(SynchronousTestCase):

@@ -17,7 +17,7 @@ from dfs.protocol.security.keys import KeyRing, Receipt, Spread
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
 
-class Gate:
+class Authorizer:
     """The checks raise Forbidden, or Busy while metadata has not told enough.
 
     :ivar clients: the open connections that proved a ticket.

@@ -4,8 +4,8 @@ from attrs import evolve
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver.authorizer import Authorizer
 from dfs.chunkserver.clock import ClusterClock
-from dfs.chunkserver.gate import Gate
 from dfs.protocol.errors import Busy, Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.keys import Claim, ClaimKind, Protection
@@ -22,34 +22,36 @@ PROTECTED = Protection(True, (), 0, 1000)
 class GateTests(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
-        self.gate = Gate("chunk-1", KEYS, ClusterClock(), self.clock.seconds)
+        self.authorizer = Authorizer("chunk-1", KEYS, ClusterClock(), self.clock.seconds)
 
     def test_grant_to_read(self):
         """It holds for one file and one session, until it expires (S43)."""
-        self.gate.observe(PROTECTED, is_current=True)
+        self.authorizer.observe(PROTECTED, is_current=True)
         grant = KEYS.sign_read(TICKET.session, 1, 2000)
-        self.gate.check_read(READER, 1, grant)
+        self.authorizer.check_read(READER, 1, grant)
         other = evolve(READER, claim=evolve(TICKET, session=bytes(16)))
         longer = evolve(grant, expires_ms=3000)
         for wrong in ((READER, 2, grant), (READER, 1, None), (READER, 1, longer), (other, 1, grant), (GUEST, 1, grant)):
-            self.assertRaises(Forbidden, self.gate.check_read, *wrong)
+            self.assertRaises(Forbidden, self.authorizer.check_read, *wrong)
         self.clock.advance(1)
-        self.assertRaises(Forbidden, self.gate.check_read, READER, 1, grant)
+        self.assertRaises(Forbidden, self.authorizer.check_read, READER, 1, grant)
 
     def test_ticket_ends_without_metadata(self):
         """Also a server that hears nothing refuses a ticket after its time."""
-        self.gate.observe(PROTECTED, is_current=True)
+        self.authorizer.observe(PROTECTED, is_current=True)
         self.clock.advance(599)
-        self.assertNotEqual(self.gate.secret_of(TICKET), self.gate.secret_of(evolve(TICKET, expires_ms=700_000)))
+        self.assertNotEqual(
+            self.authorizer.secret_of(TICKET), self.authorizer.secret_of(evolve(TICKET, expires_ms=700_000))
+        )
         self.clock.advance(1)
-        self.assertRaises(Forbidden, self.gate.secret_of, TICKET)
+        self.assertRaises(Forbidden, self.authorizer.secret_of, TICKET)
 
     def test_word_of_a_follower(self):
         """It revokes keys, but neither opens the server nor brings an earlier state back."""
-        self.gate.observe(evolve(PROTECTED, protected=False), is_current=False)
-        self.assertRaises(Busy, self.gate.check_read, GUEST, 1, None)
-        self.gate.observe(Protection(True, (7,), 0, 2000), is_current=False)
-        self.gate.observe(PROTECTED, is_current=False)
-        self.assertRaises(Forbidden, self.gate.secret_of, TICKET)
-        self.gate.observe(evolve(PROTECTED, protected=False), is_current=True)
-        self.gate.check_read(GUEST, 1, None)
+        self.authorizer.observe(evolve(PROTECTED, protected=False), is_current=False)
+        self.assertRaises(Busy, self.authorizer.check_read, GUEST, 1, None)
+        self.authorizer.observe(Protection(True, (7,), 0, 2000), is_current=False)
+        self.authorizer.observe(PROTECTED, is_current=False)
+        self.assertRaises(Forbidden, self.authorizer.secret_of, TICKET)
+        self.authorizer.observe(evolve(PROTECTED, protected=False), is_current=True)
+        self.authorizer.check_read(GUEST, 1, None)
