@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from dfs.client import outage_file
 from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.client.health import Health
-from dfs.client.health.judge import unreachable
+from dfs.client.health.assessment import unreachable
 from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
@@ -107,7 +107,7 @@ class Services:
         return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def health_without_members(self, last: Health | None, why: str) -> Health:
-        """See :func:`dfs.client.health.judge.unreachable`.  A gateway of `dfs serve` always has a key file."""
+        """See :func:`dfs.client.health.assessment.unreachable`.  A gateway of `dfs serve` always has a key file."""
         outage = await self.runtime.threads.run(outage_file.read, self.login.cluster) if self.config.key_file else None
         return unreachable(last, why, outage)
 

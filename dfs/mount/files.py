@@ -38,7 +38,7 @@ from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import TAIL, CopyFolder, CopySource, LocalCopy
 from dfs.protocol.messages import ADMIN, Right, Source
 from dfs.protocol.redundancy import follows_policy
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock

@@ -26,7 +26,7 @@ from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import look
 from dfs.client.admin.status import status as status_document
 from dfs.client.errors import DFSError
-from dfs.client.health.judge import judge
+from dfs.client.health.assessment import assess
 from dfs.disk.errors import DiskError, Exists, Locked
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.dial import connect as dial
@@ -302,7 +302,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     pids = {node.name: running_pid(node) for node in layout.processes}
     try:
         seen = await look(runtime, layout.own_addresses(), layout.login())
-        document, health = seen.document(), judge(await gather_facts(runtime, seen, layout.login()))
+        document, health = seen.document(), assess(await gather_facts(runtime, seen, layout.login()))
         shown = cluster_status.show(health, document, cluster_status.cluster_flags(options), is_verbose=True)
     except (DFSError, SettingError) as error:
         document, shown = None, str(error)

@@ -20,7 +20,7 @@ from dfs.client.admin.status import best_view, disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem, Tone
 from dfs.client.health.advice import START_SERVE, is_mended_with, needs_owner
-from dfs.client.health.judge import judge, unreachable
+from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, repair_need, rounded
 from dfs.disk.probe import DiskState
@@ -381,7 +381,7 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
     if seen.leader:
         await runtime.threads.run(logins.follow, best_view(seen.views))
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
-    health, document = judge(facts), seen.document()
+    health, document = assess(facts), seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]
     document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)
     if options.json:

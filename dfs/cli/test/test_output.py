@@ -27,8 +27,8 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import Look, alarms_of, best_view, merge, with_redundancy
 from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFileError, OutputExists, Unavailable
+from dfs.client.health.assessment import assess
 from dfs.client.health.facts import Facts
-from dfs.client.health.judge import judge
 from dfs.client.health.layout import layout_of
 from dfs.client.health.words import in_order
 from dfs.client.progress import Progress
@@ -271,7 +271,7 @@ def view(node: str, role: str, term: int, leader: str | None = None, applied: in
 def shown_status(views: list[m.Status], healing: m.Redundancy | None = None) -> str:
     seen = Look(tuple(views), redundancy=healing)
     facts = Facts(layout_of(best_view(views), views), leader=seen.leader, alarms=alarms_of(views), healing=healing)
-    return status.show(judge(facts), seen.document(), is_verbose=True)
+    return status.show(assess(facts), seen.document(), is_verbose=True)
 
 
 class StatusTests(SynchronousTestCase):
@@ -293,7 +293,7 @@ class StatusTests(SynchronousTestCase):
                 labels=tuple(m.DiskLabel(name, "/mnt/disk1", machine=name[:5]) for name in hosts),
             )
             layout = layout_of(best, [best])
-            problems = judge(Facts(layout, leader=best.node)).problems
+            problems = assess(Facts(layout, leader=best.node)).problems
             self.assertIn("/mnt/disk1 on pod-0 was replaced", problems[0].summary)
             self.assertEqual((list(layout.machines), layout.members[0].host), (["a", "b"], "a"))
 
@@ -311,7 +311,7 @@ class StatusTests(SynchronousTestCase):
             labels=tuple(m.DiskLabel(name, "/mnt/disk1", machine=name[:5]) for name in states),
             gateways=(m.GatewayInfo("b:9000", "http://b:9000", False, platform="pod"),),
         )
-        (problem,) = judge(Facts(layout_of(best, [best]), leader=best.node, replication=1)).problems
+        (problem,) = assess(Facts(layout_of(best, [best]), leader=best.node, replication=1)).problems
         self.assertEqual(problem.summary, "The machine pod-0 does not answer.")
         self.assertNotIn("pod-1", problem.sentence)
 

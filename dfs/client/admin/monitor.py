@@ -16,8 +16,8 @@ from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
 from dfs.client.health import Health
+from dfs.client.health.assessment import assess
 from dfs.client.health.facts import Facts
-from dfs.client.health.judge import judge
 from dfs.client.health.layout import layout_of
 from dfs.client.health.room import used_space
 from dfs.protocol.messages import (
@@ -177,7 +177,7 @@ class Monitor:
         return Look((await ask(context.runtime, address, GetStatus(), Status, context.caller),), {})
 
     async def _judge(self, found: Look, counts: bool, replication: int | None) -> Health:
-        return judge(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))
+        return assess(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))
 
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""

@@ -28,7 +28,7 @@ from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.sign_on import MAX_LABEL
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.rights.actions import action_name, action_names, one_action
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.statements import show_statement
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_and_token

@@ -6,7 +6,7 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
 
     answer     Health and its parts
     facts      what the cluster said
-    judge      the one function from the facts to the Health
+    assessment  the one function from the facts to the Health
     layout     the disks, members and machines, and what people call them
     survival   which losses the bytes and the names survive
     room       how much more fits, whether uploads work, and when the disks will be full

@@ -29,7 +29,7 @@ from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.services import Services
 from dfs.gateway.sso.directory import Directory
 from dfs.protocol.messages import Right, is_provider_name
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.runtime.errors import SettingError
 from dfs.runtime.settings import pasted
 

@@ -21,7 +21,7 @@ from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
 from dfs.runtime.settings import pasted
 

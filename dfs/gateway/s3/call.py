@@ -26,7 +26,7 @@ from dfs.protocol.errors import FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import ExpiryRule, FolderSettings
 from dfs.protocol.messages.permits import ALL_ACTIONS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000

@@ -21,7 +21,7 @@ from dfs.gateway.s3.versions import FOREIGN, parse_id, show_id
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages import GUEST, Action, FileInfo, FilePage, Layer
 from dfs.protocol.messages.history import VersionPage
-from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import of_public
 
 OWNED = element("Owner", OWNER)

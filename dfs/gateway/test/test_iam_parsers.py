@@ -21,7 +21,7 @@ from dfs.metaserver.tables.principals import narrowed, with_policies
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import BUILT_IN, Action, Facts, Layer, Public, User
 from dfs.protocol.rights.actions import NAMES
-from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import of_public
 
 FROM_MC = bytes.fromhex(

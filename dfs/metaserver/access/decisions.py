@@ -29,7 +29,7 @@ from dfs.protocol.messages.rights import (
     name_of,
     on_name,
 )
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.side_effects import SIDE_ACTIONS, actions_of_marker, side_effects, source_of
 from dfs.protocol.values import TAG, FileId, Properties, When
 

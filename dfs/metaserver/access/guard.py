@@ -57,7 +57,7 @@ from dfs.protocol.messages.permits import LISTINGS
 from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Rank, Rights, name_of
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.rights.actions import action_name
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 from dfs.protocol.values import FileId
 from dfs.raft.errors import RaftError

@@ -13,7 +13,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables.schema import FOLDERS
 from dfs.protocol import messages as m
 from dfs.protocol.messages.public import PUBLIC_PAGE
-from dfs.protocol.rights.judge import Rules
+from dfs.protocol.rights.evaluation import Rules
 from dfs.protocol.rights.statements import of_public
 
 REQUESTS = frozenset((

@@ -16,7 +16,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.rights import GET, Chunks
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.credentials import bound, session_of
 from dfs.protocol.values import FileId
 

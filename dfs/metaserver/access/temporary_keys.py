@@ -22,7 +22,7 @@ from dfs.protocol.messages import (
     User,
 )
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.logins import Login

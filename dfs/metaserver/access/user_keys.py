@@ -14,7 +14,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import NotReady, PermissionDenied
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
 
 ROOT = Principal(ADMIN)

@@ -16,7 +16,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.folders import FILTER_LEVEL, PastUsage
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 
 class FolderRequests:

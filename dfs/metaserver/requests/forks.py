@@ -11,7 +11,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import LEVEL
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.raft.interfaces import RaftStatus
 
 RIVALS_LAST = 20.0  # seconds; a machine that follows other members asks more often

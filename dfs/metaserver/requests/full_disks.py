@@ -24,7 +24,7 @@ from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
 

@@ -16,7 +16,7 @@ from typing import Any, get_args, get_origin, get_type_hints
 
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.table import REQUESTS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 Handler = Callable[[PeerInfo, Any, Principal], Awaitable[object]]
 

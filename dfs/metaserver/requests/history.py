@@ -12,7 +12,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import history
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
 

@@ -14,7 +14,7 @@ from dfs.metaserver.tables.mirrors import list_buckets, list_mirrors, whole_mirr
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 
 class MirrorRequests:

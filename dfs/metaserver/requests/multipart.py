@@ -16,7 +16,7 @@ from dfs.metaserver.tables import multipart, schema
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.messages.recipes import RECIPE_ROWS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import FileId
 
 Answer = TypeVar("Answer")

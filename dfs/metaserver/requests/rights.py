@@ -15,7 +15,7 @@ from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
 from dfs.protocol.messages.rights import ANY, FEED, Below, Listing, Need, every
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 
 class RightsRequests:

@@ -15,7 +15,7 @@ from dfs.metaserver.tables.accounts import Accounts
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages.sign_on import DEFAULT_LIFETIME_MS, MAX_LIFETIME_MS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security import session_tokens
 from dfs.protocol.security.session_tokens import Reach, TemporaryKey
 

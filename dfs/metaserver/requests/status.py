@@ -43,7 +43,7 @@ from dfs.protocol.messages import (
     ServeOutage,
     Status,
 )
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
 from dfs.runtime.cleanup import Afterwards

@@ -26,7 +26,7 @@ from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.permits import POLICY_PAGE
 from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security.logins import FIRST_USER_KEY, access_key_id, check_chosen, signing_key
 

@@ -14,7 +14,7 @@ from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages.permits import BUILT_IN, MAX_NAMED_POLICIES, NamedPolicy
 from dfs.protocol.messages.sign_on import Provider
 from dfs.protocol.messages.users import ADMIN, MAX_GROUPS, MAX_USERS, Group, User
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import access_key_id
 
 ACCOUNT_TABLES = (USERS.letter, ACCESS.letter, NAMED_POLICIES.letter, GROUPS.letter)

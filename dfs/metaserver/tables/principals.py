@@ -14,7 +14,7 @@ from dfs.protocol.messages import Action, Layer, Statement
 from dfs.protocol.messages.permits import MANAGING, STORED_ACTIONS, NamedPolicy, Permit, actions_of, joined
 from dfs.protocol.messages.users import Right, Rule, User
 from dfs.protocol.patterns import overlap
-from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import of_policy, of_rules
 
 _LASTING = MANAGING | (Action.SET_HOLD | Action.PUT_NOTIFICATION).value

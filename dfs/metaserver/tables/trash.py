@@ -10,7 +10,7 @@ from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.schema import FILES, FORMER, WAITING, file_id_of
 from dfs.metaserver.tables.visible import within
 from dfs.protocol.messages import ListTrash, TrashedFile, TrashOrder, TrashPage
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 PLACE = 16  # bytes of a key of WAITING, behind its letter
 

@@ -9,7 +9,7 @@ from dfs.metaserver.tables.records import UsageRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol.messages import Mirror, Right, Usage
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_MIRRORS
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 PAGE = 256
 

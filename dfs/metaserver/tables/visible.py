@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 Found = TypeVar("Found")
 

@@ -240,7 +240,7 @@ class Access:
     user: User
     protected: bool
     at_rest: Annotated[bool, Since(5)] = False  # every chunk server's disk is encrypted; see RequireEncryption
-    layers: Annotated[tuple[Layer, ...], AtMost(3), Since(7)] = ()  # for dfs.protocol.rights.judge
+    layers: Annotated[tuple[Layer, ...], AtMost(3), Since(7)] = ()  # for dfs.protocol.rights.evaluation
 
 
 @record

@@ -18,7 +18,7 @@ from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.client.health.answer import Problem
-from dfs.client.health.judge import unreachable
+from dfs.client.health.assessment import unreachable
 from dfs.client.health.outages import NOT_SERVED
 from dfs.client.logins import Login
 from dfs.metaserver.tables import schema

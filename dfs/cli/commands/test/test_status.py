@@ -20,7 +20,7 @@ from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
 from dfs.client.health.advice import START_SERVE
-from dfs.client.health.judge import judge
+from dfs.client.health.assessment import assess
 from dfs.client.health.test.clusters import COPIES, ONE, served
 from dfs.client.outage_file import OutageFile
 from dfs.protocol.errors import Disconnected
@@ -45,7 +45,9 @@ class TextTests(SynchronousTestCase):
             (("dead",), {}, "new files get 2 copies while disks are missing"),
             (("full", "full"), {}, "uploads are refused"),
         ):
-            self.assertEqual(stored(judge(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}")
+            self.assertEqual(
+                stored(assess(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}"
+            )
 
     def test_healthy_is_short(self) -> None:
         """Disks are named and sorted by mount point.  Servers and access are left to -v, and to trouble."""
@@ -55,7 +57,7 @@ class TextTests(SynchronousTestCase):
         facts = served(hosts="aaa", files=[COPIES])
         paths = ("/mnt/10", "/mnt/9", "/data")
         disks = tuple(evolve(disk, path=path) for disk, path in zip(facts.layout.disks, paths, strict=True))
-        health = evolve(judge(evolve(facts, layout=evolve(facts.layout, disks=disks))), advice=())
+        health = evolve(assess(evolve(facts, layout=evolve(facts.layout, disks=disks))), advice=())
 
         shown = show(health, document)
         self.assertRegex(shown, "\ndisk +state +used +free\n/data .*\n/mnt/9 .*\n/mnt/10 ")
@@ -63,12 +65,12 @@ class TextTests(SynchronousTestCase):
         for word in ("nasa-1", "term", "protected"):
             self.assertNotIn(word, shown)
             self.assertIn(word, show(health, document, is_verbose=True))
-        self.assertRegex(show(judge(served("dead", hosts="aaa")), document), "\nnasa-1 +/mnt/1 +dead ")
+        self.assertRegex(show(assess(served("dead", hosts="aaa")), document), "\nnasa-1 +/mnt/1 +dead ")
 
     def test_full_disks_are_one_problem(self) -> None:
         """A trash that ends early for that reason is told, but not counted, and the cure is given once."""
         trash = TrashState(threat=TrashCause.DISKS, cut=TrashCut(TrashCause.DISKS, 3, 1))
-        shown = show(judge(served(*["full"] * 4, trash=trash)), BLANK)
+        shown = show(assess(served(*["full"] * 4, trash=trash)), BLANK)
         self.assertRegex(shown, "(?s)\n1 problem needs you.*PROBLEM The trash erases files early")
         self.assertEqual(shown.count("Add a disk."), 1)
 
@@ -91,7 +93,7 @@ class TextTests(SynchronousTestCase):
             ([], {"alarms": mirror}, "mirror m is late", "Every file survives", "dfs --dir d mirror list"),
             (["suspect"], {}, "is silent", "All files can be read", "dfs --dir d node maintenance nasa-1"),
         ):
-            health = judge(served(*states, **{"files": [COPIES]} | more))
+            health = assess(served(*states, **{"files": [COPIES]} | more))
             lines = show(health, BLANK, ["--dir", "d"]).splitlines()[:5]
             self.assertIn(happened, lines[0])
             self.assertEqual(lines[0].startswith("PROBLEM "), bool(health.problems))
@@ -124,7 +126,7 @@ class StatusTests(SynchronousTestCase):
         return self.world.run_until(Deferred.fromCoroutine(coroutine))
 
     def health(self, seen: Look):
-        return judge(self.do(gather_facts(self.reader.runtime, seen, self.login)))
+        return assess(self.do(gather_facts(self.reader.runtime, seen, self.login)))
 
     def shown(self, seen: Look) -> str:
         return show(self.health(seen), seen.document(), is_verbose=True)
@@ -176,7 +178,7 @@ class StatusTests(SynchronousTestCase):
         """A disk that was replaced and is being filled needs nobody."""
         given = served("dead", hosts="aaaaa", chunks=5)
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
-        health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+        health = assess(evolve(given, layout=evolve(given.layout, disks=disks)))
         said = "^PROBLEM .* was replaced.*\nNothing needs you now.\n.*\nto do   Wait: it heals by itself.\n"
         self.assertRegex(show(health, self.look().document()), said)
 

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.serve import welcome
 from dfs.cli.serve.announcer import STUCK_AFTER, Announcer
 from dfs.client.errors import Unavailable
-from dfs.client.health.judge import judge
+from dfs.client.health.assessment import assess
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
 from dfs.protocol.messages import Coding
 
@@ -18,7 +18,7 @@ URLS = ["http://a:9000", "https://a:9443"]
 
 
 def lines(given, cluster=()):
-    return welcome.lines(URLS, cluster, judge(given), given.scheme)
+    return welcome.lines(URLS, cluster, assess(given), given.scheme)
 
 
 class WelcomeTests(SynchronousTestCase):
@@ -68,7 +68,7 @@ class WelcomeTests(SynchronousTestCase):
 
     def test_document(self):
         """The fields of --json: ``room`` is a number of bytes, and ``survives`` a text."""
-        health = judge(served(scheme=CODED, files=[]))
+        health = assess(served(scheme=CODED, files=[]))
         found = welcome.document(URLS, {"nasa-1": "/mnt/1"}, health, CODED)
         self.assertRegex(found.pop("survives"), "^Files have the erasure code 2\\+2 .* the loss of any two disks")
         self.assertEqual(found, {"urls": URLS, "disks": {"nasa-1": "/mnt/1"}, "scheme": "2+2", "room": 190})

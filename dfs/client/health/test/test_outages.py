@@ -3,10 +3,10 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health.judge import judge, unreachable
+from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.outages import PASSING, problem_of
 from dfs.client.health.test.clusters import served
-from dfs.client.health.test.test_judge import NO_LEADER, alarms
+from dfs.client.health.test.test_assessment import NO_LEADER, alarms
 from dfs.protocol import messages as m
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
@@ -25,7 +25,7 @@ class OutageTests(SynchronousTestCase):
         symptoms = alarms(("metadata-behind", "nasa-3.m1"), ("no-leader", "nasa-3.m1"))
         for cause in m.OutageCause:
             given = served(silent=[0, 1], alarms=symptoms, outages=(outage(cause),), **NO_LEADER)
-            for health in judge(given), unreachable(None, "no answer", outage(cause)):
+            for health in assess(given), unreachable(None, "no answer", outage(cause)):
                 self.assertEqual([each.message for each in health.problems], [problem_of(outage(cause)).message])
 
     def test_recovery_comes_last(self):
@@ -46,8 +46,8 @@ class OutageTests(SynchronousTestCase):
     def test_several_machines(self):
         """The cause that explains most is shown.  That of a newer release is passed over, and a leader ends all."""
         reported = tuple(map(outage, ("novel", "missing-members", "full-disks")))
-        self.assertEqual(judge(served(silent=[0, 1], outages=reported, **NO_LEADER)).problems[0].subject, "full-disks")
-        self.assertEqual(judge(served(outages=reported)).problems, ())
+        self.assertEqual(assess(served(silent=[0, 1], outages=reported, **NO_LEADER)).problems[0].subject, "full-disks")
+        self.assertEqual(assess(served(outages=reported)).problems, ())
 
     def test_older_clients(self):
         """They get the status without it."""

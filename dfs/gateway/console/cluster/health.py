@@ -26,7 +26,7 @@ from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 from dfs.runtime.concurrency import locked, pause
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size

@@ -4,7 +4,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Room
-from dfs.client.health.judge import judge
+from dfs.client.health.assessment import assess
 from dfs.client.health.room import growth_rate
 from dfs.client.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.gateway.console.cluster import picture
@@ -19,7 +19,7 @@ from dfs.protocol.redundancy import Scheme
 class VerdictTests(SynchronousTestCase):
     def test_users(self):
         """Someone who is no admin gets neither commands nor the words of alarms."""
-        health = judge(facts("dead", alarms=(Alarm("mirror", "secret", "the mirror secret is behind"),)))
+        health = assess(facts("dead", alarms=(Alarm("mirror", "secret", "the mirror secret is behind"),)))
         self.assertRegex(repr(verdict_document(health, is_admin=True)), "secret.*dfs node remove a")
         shown = verdict_document(health, is_admin=False)
         self.assertEqual(([each["command"] for each in shown["advice"]], len(shown["problems"])), ([""], 1))
@@ -34,7 +34,7 @@ class VerdictTests(SynchronousTestCase):
             (served("dead"), "problem"),
             (served(alarms=fork), "problem"),
         ):
-            self.assertEqual(verdict_document(judge(given), is_admin=True)["sign"], sign)
+            self.assertEqual(verdict_document(assess(given), is_admin=True)["sign"], sign)
 
 
 class PictureTests(SynchronousTestCase):
@@ -69,13 +69,13 @@ class PictureTests(SynchronousTestCase):
     def test_alarm_marks_its_disk(self):
         """The alarm of a member marks the disk that it lies on, and no disk with a similar name."""
         given = served(alarms=(Alarm("metadata-store", "nasa-2.m1", "large"), Alarm("slow-link", "nasa-10", "slow")))
-        (machine,) = picture.machines(judge(given))
+        (machine,) = picture.machines(assess(given))
         self.assertEqual([disk["path"] for disk in machine["disks"] if disk["has_alarm"]], ["/mnt/2"])
 
     def test_read_only_disk(self):
         """It reports no free space, so its size is unknown and it is not called full.  A full disk keeps its size."""
         given = facts("read-only", "alive", "alive", "full", hosts="aaaa")
-        (machine,) = picture.machines(judge(given))
+        (machine,) = picture.machines(assess(given))
         self.assertEqual([disk["total"] for disk in machine["disks"]], [None, 175, 175, 75])
 
 
@@ -101,7 +101,7 @@ class GrowthTests(SynchronousTestCase):
     def test_one_full_disk(self):
         """The disks are called full only when uploads are refused."""
         for full, words in ((1, "^Too few disks have free space.* Uploads work"), (2, "^The disks are full")):
-            health = judge(served(*["full"] * full, hosts="aaa"))
+            health = assess(served(*["full"] * full, hosts="aaa"))
             self.assertRegex(" ".join(forecast([], health.room, health.can_upload)), words)
 
     def test_new_disk(self):

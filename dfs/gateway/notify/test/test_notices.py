@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.events.sender import Posted
 from dfs.client.health import Advice, Problem, ProblemKind, Tone
-from dfs.client.health.judge import judge
+from dfs.client.health.assessment import assess
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
@@ -31,7 +31,7 @@ class ProblemTests(SynchronousTestCase):
 
     def lasting(self, *present, seconds=SETTLE + 1, is_complete=True):
         """The notices while these problems last."""
-        notices, health = [], evolve(judge(facts()), problems=present, is_complete=is_complete)
+        notices, health = [], evolve(assess(facts()), problems=present, is_complete=is_complete)
         for _ in range(int(seconds)):
             self.now += 1
             notices += self.problems.look(present, self.now, Evidence(health))
@@ -85,7 +85,7 @@ class ProblemTests(SynchronousTestCase):
 
     def judged(self, given, seconds=3 * SETTLE, gateways=()):
         """The events while the cluster stands so."""
-        health, notices = judge(given), []
+        health, notices = assess(given), []
         for _ in range(30):
             self.now += seconds / 30
             notices += self.problems.look(health.problems, self.now, Evidence(health, gateways))
@@ -149,17 +149,17 @@ class ProblemTests(SynchronousTestCase):
 
     def test_heartbeat_needs_knowledge(self):
         """All is not well while a disk is silent, or while it is not known that the files can be read."""
-        self.assertTrue(Evidence(judge(served("maintenance", files=[COPIES]))).is_well)
+        self.assertTrue(Evidence(assess(served("maintenance", files=[COPIES]))).is_well)
         for given in (served("suspect", files=[COPIES]), served("maintenance", files=[(ONE, (0,))]), served("dead")):
-            self.assertFalse(Evidence(judge(given)).is_well)
+            self.assertFalse(Evidence(assess(given)).is_well)
         self.assertFalse(Evidence().is_well)
 
     def test_heartbeat_on_an_unsafe_file_system(self):
         """It goes on, because the owner may stay there for years, and must still hear of a dead machine."""
         unsafe = (Alarm(ProblemKind.UNSAFE_FOLDER, "a:/mnt/1", "/mnt/1 is on a mergerfs pool"),)
-        health = judge(served(files=[COPIES], alarms=unsafe))
+        health = assess(served(files=[COPIES], alarms=unsafe))
         self.assertEqual((len(health.problems), Evidence(health).is_well), (1, True))
-        self.assertFalse(Evidence(judge(served("dead", files=[COPIES], alarms=unsafe))).is_well)
+        self.assertFalse(Evidence(assess(served("dead", files=[COPIES], alarms=unsafe))).is_well)
 
 
 class DeliveryTests(SynchronousTestCase):

@@ -13,7 +13,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ON_OBJECTS
 from dfs.protocol.messages.rights import FEED, Below, Listing, Named, Tagged, name_of
 from dfs.protocol.patterns import overlap
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 
 def _has_rule(user: Principal, folder: str) -> bool:

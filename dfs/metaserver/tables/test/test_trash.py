@@ -6,7 +6,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.tables.trash import list_trash
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.messages import DeleteFile, ListTrash, RestoreFile, Right, Rule, TrashOrder, User
-from dfs.protocol.rights.judge import Principal
+from dfs.protocol.rights.evaluation import Principal
 
 ADMIN = User("admin", admin=True)
 

@@ -23,8 +23,8 @@ from twisted.trial.runner import TestLoader
 
 from dfs.cli.commands.status import problem_lines
 from dfs.client.health import Problem
+from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.facts import Facts
-from dfs.client.health.judge import judge, unreachable
 from dfs.client.health.outages import problem_of
 from dfs.client.health.test.clusters import COPIES, ONE, SHARDS, TWO, served
 from dfs.client.health.verdict import STILL_STORED
@@ -129,7 +129,7 @@ def from_tests() -> list[Problem]:
         silent = [number for number, host in enumerate("abc") if has_stopped and alarm.subject.startswith(f"nas{host}")]
         if alarm.kind == m.ProblemKind.TOO_OLD:
             alarm = evolve(alarm, subject="nasb-2.m1")
-        found += judge(four_machines(alarm, silent=silent)).problems
+        found += assess(four_machines(alarm, silent=silent)).problems
     return found
 
 
@@ -162,7 +162,7 @@ def variants() -> Iterator[Problem]:
         message = labels._why_unused("/mnt/5", Trouble(cause, DETAILS.get(cause, "")), is_kept=False)
         clusters.append(served(alarms=(m.Alarm("unused-folder", "a:/mnt/5", message),)))
     for cluster in clusters:
-        yield from judge(cluster).problems
+        yield from assess(cluster).problems
 
 
 def main() -> None:

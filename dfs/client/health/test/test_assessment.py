@@ -6,7 +6,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses, Survival, Tone
-from dfs.client.health.judge import judge, unreachable
+from dfs.client.health.assessment import assess, unreachable
 from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_fate, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
@@ -18,13 +18,13 @@ NO_LEADER = {"leader": None, "healing": None, "safety": None}
 
 
 def commands(given):
-    health = judge(given)
+    health = assess(given)
     todo = (*(each for problem in health.problems for each in problem.advice), *health.advice)
     return [line for each in todo for line in each.lines()]
 
 
 def identities(given):
-    return [(problem.kind, problem.subject) for problem in judge(given).problems]
+    return [(problem.kind, problem.subject) for problem in assess(given).problems]
 
 
 def outdated(given):
@@ -62,7 +62,7 @@ class VerdictTests(SynchronousTestCase):
             (served(*["nearly full"] * 4), "doubt", "The disks are nearly full."),
             (served(*["full"] * 4), "missing", "The disks are full. Uploads are refused."),
         ):
-            found = judge(given).verdict
+            found = assess(given).verdict
             self.assertEqual((found.tone, found.headline), (tone, headline))
 
     def test_what_files_survive(self):
@@ -78,21 +78,21 @@ class VerdictTests(SynchronousTestCase):
             (facts(hosts="aaaa", drives="1122", files=[COPIES]), "Every file survives the loss of any one disk."),
             (facts(seats=(0,), files=[COPIES]), "The list of the files is on one disk only."),
         ):
-            self.assertEqual(judge(given).verdict.headline, headline)
+            self.assertEqual(assess(given).verdict.headline, headline)
 
     def test_outdated_count(self):
         """However young it is, the verdict says that files have changed.  It never makes the files empty ones."""
         for given in (served(files=[COPIES]), served(files=[SINGLE]), served(*["full"] * 4, files=[COPIES])):
-            self.assertNotIn("have changed", judge(given).verdict.detail)
-            self.assertIn("This was counted 5 s ago. Files have changed since.", judge(outdated(given)).verdict.detail)
-        health = judge(outdated(evolve(served(files=[]), files=2100)))
+            self.assertNotIn("have changed", assess(given).verdict.detail)
+            self.assertIn("This was counted 5 s ago. Files have changed since.", assess(outdated(given)).verdict.detail)
+        health = assess(outdated(evolve(served(files=[]), files=2100)))
         self.assertEqual((health.verdict.headline, health.survives), ("No file lacks a copy or a shard.", None))
         self.assertIn("Files have changed since the last count.", health.verdict.detail)
 
     def test_no_promise_in_doubt(self):
         """Files are called readable only where that is known."""
-        self.assertIs(judge(facts("dead", chunks=5)).can_read, True)
-        self.assertIs(judge(facts("dead", "suspect", chunks=5, files=[COPIES])).can_read, True)
+        self.assertIs(assess(facts("dead", chunks=5)).can_read, True)
+        self.assertIs(assess(facts("dead", "suspect", chunks=5, files=[COPIES])).can_read, True)
         for given in (
             facts("dead", "suspect", chunks=5),
             facts("failed"),
@@ -100,7 +100,7 @@ class VerdictTests(SynchronousTestCase):
             facts("dead", chunks=5, counting=True),
             facts("dead", "suspect", files=[(TWO, (0, 1))]),
         ):
-            health = judge(given)
+            health = assess(given)
             self.assertIsNone(health.can_read)
             self.assertNotRegex(repr(health.verdict), "No file is lost|files can be read|Every file")
 
@@ -114,10 +114,10 @@ class VerdictTests(SynchronousTestCase):
             served("suspect", hosts="abbb", silent=[0], **only),
             served("maintenance", **only),
         ):
-            health = judge(given)
+            health = assess(given)
             self.assertIn("Some files cannot be read while /mnt/1 on nasa is away.", health.verdict.detail)
             self.assertNotRegex(repr(health), "starts to heal|heals by itself|being checked|announce")
-        self.assertIn("starts to heal", judge(served("suspect", files=[COPIES])).verdict.detail)
+        self.assertIn("starts to heal", assess(served("suspect", files=[COPIES])).verdict.detail)
 
     def test_complete(self):
         """The answer is not complete while a disk is silent, or while it is open whether the files can be read."""
@@ -129,13 +129,13 @@ class VerdictTests(SynchronousTestCase):
             (served("suspect", files=[COPIES]), False),
             (served(counting=True), False),
         ):
-            self.assertIs(judge(given).is_complete, is_complete)
+            self.assertIs(assess(given).is_complete, is_complete)
 
     def test_erased_since_the_count(self):
         """An outdated census that holds a lost file does not keep the answer open for ever."""
         given = served(files=[(ONE, ())])
-        self.assertIs(judge(given).can_read, False)
-        health = judge(evolve(given, safety=evolve(given.safety, census=evolve(given.census, age_ms=90_000))))
+        self.assertIs(assess(given).can_read, False)
+        health = assess(evolve(given, safety=evolve(given.safety, census=evolve(given.census, age_ms=90_000))))
         self.assertEqual((health.can_read, health.is_complete), (True, True))
 
     def test_progress(self):
@@ -149,13 +149,13 @@ class VerdictTests(SynchronousTestCase):
             (served("failed", dead_in_ms=19_000), "In about 20 s the cluster starts to heal."),
             (facts(hosts="aaaa", drives="1111", files=[COPIES]), "The 4 chunk servers share it."),
         ):
-            self.assertIn(words, judge(given).verdict.detail)
+            self.assertIn(words, assess(given).verdict.detail)
 
     def test_exposed(self):
         """Files that wait for a safer scheme are told of.  It needs a person only if the conversion is stuck."""
         for exposed, obstacle, tone in ((0, "", ""), (2048, "", ""), (2048, "too few disks", "doubt")):
             given = facts(files=[COPIES], coding=Coding((1, 1, 1), 4096, False, obstacle, (), exposed))
-            found = judge(given).verdict
+            found = assess(given).verdict
             self.assertEqual("2.0 KiB are less safe than intended" in found.detail, exposed > 0)
             self.assertEqual((found.tone, commands(given)), (tone, ["dfs redundancy"] * bool(obstacle)))
         for state in ("unheard", "suspect"):
@@ -180,11 +180,11 @@ class SurvivalTests(SynchronousTestCase):
             (served("alive", "alive", "alive", "suspect", files=[SHARDS]), (1, 0), (2, 0), (1, 0)),
             (served("full", "full", files=[SHARDS]), (2, 0), (2, 0), (0, 0)),
         ):
-            self.assertEqual(judge(given).survives, Survival(Losses(*files), Losses(*names), Losses(*without_pause)))
+            self.assertEqual(assess(given).survives, Survival(Losses(*files), Losses(*names), Losses(*without_pause)))
 
     def test_unequal_machines(self):
         """A code whose shards lie on one machine is not said to survive it."""
-        found = judge(served(hosts="aaaab", seats=(0, 1, 4), files=[SHARDS])).verdict
+        found = assess(served(hosts="aaaab", seats=(0, 1, 4), files=[SHARDS])).verdict
         self.assertEqual(found.headline, "Every file survives the loss of any two disks.")
         self.assertIn("Some files would not survive the loss of a whole machine.", found.detail)
 
@@ -259,7 +259,7 @@ class RoomTests(SynchronousTestCase):
 
     def test_no_growth_by_a_loss(self):
         """With a disk too few, new files get two copies, and no room for three is told."""
-        whole, short = (judge(served(*states, hosts="aaa")).room for states in ((), ("dead",)))
+        whole, short = (assess(served(*states, hosts="aaa")).room for states in ((), ("dead",)))
         self.assertEqual((whole.fits, whole.written), (95, THREE))
         self.assertEqual((short.fits, short.written, short.scheme), (0, TWO, THREE))
 
@@ -271,20 +271,20 @@ class RoomTests(SynchronousTestCase):
             (["full"] * 2, [Tone.DOUBT], True),
             (["full"] * 3, [Tone.MISSING], False),
         ):
-            health = judge(served(*states))
+            health = assess(served(*states))
             self.assertEqual([(each.kind, each.tone) for each in health.problems], [("full", each) for each in tones])
             self.assertEqual((health.can_upload, health.room.fits > 0), (can_upload, states.count("full") < 2))
 
     def test_forecast(self):
         """A problem of filling disks says how long the room lasts."""
         samples = tuple(SpaceSample(hour, 300 - (48 - hour)) for hour in range(48))
-        (problem,) = judge(served(*["nearly full"] * 4, samples=samples, hour=48)).problems
+        (problem,) = assess(served(*["nearly full"] * 4, samples=samples, hour=48)).problems
         self.assertEqual(problem.effect, "There is free space for about 3 B more, which lasts about 9 h.")
 
     def test_what_holds_the_space(self):
         """The notice says what holds the space.  A command that erases comes last, and says what it erases."""
         space = SpaceUse(files=1024, versions=4096, remedy=Remedy.DROP_VERSIONS, place="my box/", frees=4096)
-        (problem,) = judge(served(*["full"] * 4, space=space)).problems
+        (problem,) = assess(served(*["full"] * 4, space=space)).problems
         self.assertIn("versions 4.0 KiB, files 1.0 KiB", problem.sentence)
         self.assertNotIn("history drop", problem.sentence)
         self.assertEqual(problem.advice[-1].lines(), ["dfs history drop 'my box/' --before now --versions"])
@@ -299,7 +299,7 @@ class RoomTests(SynchronousTestCase):
             (150, ["Add a disk.", f"Or move or remove {what}"]),
         ):
             space = SpaceUse(other=other, remedy=Remedy.REMOVE_OTHER_FILES, filled=filled)
-            (problem,) = judge(served(*["full"] * 4, hosts="aabb", space=space)).problems
+            (problem,) = assess(served(*["full"] * 4, hosts="aabb", space=space)).problems
             self.assertEqual([each.text for each in problem.advice], steps)
             self.assertIn(f"other programs {other} B", problem.sentence)
 
@@ -311,7 +311,7 @@ class RoomTests(SynchronousTestCase):
             (Remedy.DROP_HISTORY, "its deleted files, snapshots"),
             (Remedy.DROP_VERSIONS, "its deleted files, older versions, snapshots"),
         ):
-            (problem,) = judge(served(*["full"] * 4, space=SpaceUse(remedy=remedy, place="p/"))).problems
+            (problem,) = assess(served(*["full"] * 4, space=SpaceUse(remedy=remedy, place="p/"))).problems
             self.assertIn(said, problem.advice[-1].text)
 
     def test_trash(self):
@@ -331,19 +331,19 @@ class RoomTests(SynchronousTestCase):
         """With one of two disks left, uploads are refused, and no advice lowers the scheme of the stored files."""
         given = served("dead", hosts="aa", seats=(1,), scheme=TWO, chunks=1, aside=1)
         self.assertEqual(identities(given), [("too-few-disks", ""), ("disk", "nasa-1")])
-        self.assertEqual((judge(given).can_upload, commands(given)), (False, []))
-        self.assertIn("Bring a disk back, or add one.", judge(given).problems[0].sentence)
+        self.assertEqual((assess(given).can_upload, commands(given)), (False, []))
+        self.assertIn("Bring a disk back, or add one.", assess(given).problems[0].sentence)
 
     def test_writer_with_its_own_number(self):
         """What is said of new files holds for the copies that the writer asks for."""
-        health = judge(served(hosts="aaa", files=[], replication=1))
+        health = assess(served(hosts="aaa", files=[], replication=1))
         self.assertEqual((health.room.written, health.survives.files), (ONE, Losses(0, 0)))
         self.assertIn("New files would not survive a lost disk.", health.verdict.detail)
 
     def test_one_server_by_hand(self):
         """A single chunk server without a default scheme is no problem: its writers ask for one copy."""
         given = facts(hosts="a", safety=None)
-        self.assertEqual((identities(given), judge(given).can_upload), ([], None))
+        self.assertEqual((identities(given), assess(given).can_upload), ([], None))
 
 
 class ProblemTests(SynchronousTestCase):
@@ -364,14 +364,14 @@ class ProblemTests(SynchronousTestCase):
             replaced,
         ):
             self.assertEqual(identities(given), [("disk", "nasa-1")])
-        self.assertIn("was replaced", judge(replaced).problems[0].summary)
+        self.assertIn("was replaced", assess(replaced).problems[0].summary)
 
     def test_member_of_a_replaced_disk(self):
         """It needs nobody, neither before its disk counts as dead nor after that is forgotten."""
         given = served("suspect", hosts="aaaaa", silent=[0], files=[COPIES])
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
         for known in disks, disks[1:]:
-            (problem,) = judge(evolve(given, layout=evolve(given.layout, disks=known))).problems
+            (problem,) = assess(evolve(given, layout=evolve(given.layout, disks=known))).problems
             self.assertEqual([each.text for each in problem.advice], ["Wait: it heals by itself."])
 
     def test_one_machine(self):
@@ -380,14 +380,14 @@ class ProblemTests(SynchronousTestCase):
         for state in ("suspect", "dead"):
             given = served("alive", "alive", state, state, hosts="aabb", silent=[2], alarms=raised)
             self.assertEqual(identities(given), [("machine", "b"), ("gateway", "a:9443")])
-        self.assertIn("Check that nasb can be reached", judge(given).problems[0].sentence)
+        self.assertIn("Check that nasb can be reached", assess(given).problems[0].sentence)
 
     def test_machine_is_off_for_a_swap(self):
         """A failed disk shows that its machine runs only while that is heard.  The good disk is not to be replaced."""
         for state in ("suspect", "dead"):
             off = served(state, "failed", hosts="aabc", seats=(0, 2, 3), silent=[0])
             self.assertEqual(identities(off), [("machine", "a")])
-            self.assertNotIn("empty disk", repr(judge(off).problems))
+            self.assertNotIn("empty disk", repr(assess(off).problems))
             self.assertEqual(identities(facts(state, "failed", hosts="aabc", seats=(2, 3))).count(("disk", "a")), 0)
         alone = served("failed", hosts="abc", silent=[0])
         self.assertEqual(identities(alone), [("machine", "a")])
@@ -412,13 +412,13 @@ class ProblemTests(SynchronousTestCase):
             old = [("too-old", each.name) for each in (*layout.disks[:2], *layout.members[:2])]
             given = evolve(given, alarms=alarms(*old))
             self.assertEqual(identities(given), [("too-old", ""), *[("no-leader", "")] * bool(state)])
-            self.assertIn("Upgrade dfs on nasa and nasb", judge(given).problems[0].sentence)
+            self.assertIn("Upgrade dfs on nasa and nasb", assess(given).problems[0].sentence)
             self.assertEqual(commands(given), [])
 
     def test_alarms_name_mount_points(self):
         """The names that `dfs serve` has made up stay only in commands and paths."""
         said = "nasa-1.m1 cannot reach nasa-2: see /mnt/nasa-2 and `dfs retire nasa-2`"
-        (problem,) = judge(served(alarms=(Alarm("mtu", "", said),))).problems
+        (problem,) = assess(served(alarms=(Alarm("mtu", "", said),))).problems
         expected = "The metadata server on /mnt/1 on nasa cannot reach /mnt/2 on nasa: see /mnt/nasa-2 and `dfs retire"
         self.assertEqual(problem.summary, f"{expected} nasa-2`.")
 
@@ -443,7 +443,7 @@ class ProblemTests(SynchronousTestCase):
         """It is named like a disk.  The address stays for a machine that the cluster does not know."""
         for host, expected in ("a", "/mnt/1/aside on nasa holds"), ("z", "z:/mnt/1/aside holds"):
             fork = Alarm(ProblemKind.FORKED, f"{host}:/mnt/1/aside", f"it has forked: {host}:/mnt/1/aside holds more")
-            self.assertIn(expected, judge(served(alarms=(fork,))).problems[0].effect)
+            self.assertIn(expected, assess(served(alarms=(fork,))).problems[0].effect)
 
     def test_commands_of_a_fork(self):
         """The served state is the leader's, since another voter may be the other side.  The look has its own port."""
@@ -461,7 +461,7 @@ class ProblemTests(SynchronousTestCase):
         found_by_clients += ("too-few-disks", "trash", "metadata-backup", "too-old", "read-only")
         of_other_releases = ("metadata-outdated", "outdated-folder", "other")
         for kind in set(ProblemKind) - {*found_by_clients, *of_other_releases}:
-            (problem,) = judge(served(alarms=alarms((kind, subjects.get(kind, "nasa-1"))))).problems
+            (problem,) = assess(served(alarms=alarms((kind, subjects.get(kind, "nasa-1"))))).problems
             self.assertTrue(problem.advice, kind)
 
     def test_network_advice(self):
@@ -471,7 +471,7 @@ class ProblemTests(SynchronousTestCase):
             ("mtu", "nasa-1 and nasb-2", "On nasa, run `ping -M do -s 1472 b`"),
             ("slow-link", "nasb-2", "the network link of nasb:"),
         ):
-            (problem,) = judge(served(hosts="abcd", files=[COPIES], alarms=alarms((kind, subject)))).problems
+            (problem,) = assess(served(hosts="abcd", files=[COPIES], alarms=alarms((kind, subject)))).problems
             self.assertIn(words, problem.advice[0].text)
             self.assertIn("No file is lost.", problem.effect)
 
@@ -479,20 +479,20 @@ class ProblemTests(SynchronousTestCase):
         """The notice of a dead disk says where it is mounted and what is printed on it."""
         given = served("failed", files=[SHARDS])
         disks = (evolve(given.layout.disks[0], model="WDC WD40", serial="X7"), *given.layout.disks[1:])
-        (problem,) = judge(evolve(given, layout=evolve(given.layout, disks=disks))).problems
+        (problem,) = assess(evolve(given, layout=evolve(given.layout, disks=disks))).problems
         self.assertRegex(problem.sentence, "^/mnt/1 on nasa has failed. No file is lost. .*WDC WD40, serial X7")
 
     def test_reason_of_a_failure(self):
         """What the system says of a disk is in its notice."""
         for given in (served("failed"), facts("failed")):
-            self.assertIn("The system says: Input/output error.", judge(given).problems[0].sentence)
-        self.assertIn("The system says: Read-only file system.", judge(served("read-only")).problems[0].sentence)
+            self.assertIn("The system says: Input/output error.", assess(given).problems[0].sentence)
+        self.assertIn("The system says: Read-only file system.", assess(served("read-only")).problems[0].sentence)
 
     def test_size_of_a_loss(self):
         """The owner hears how much cannot be read, where that is counted."""
         given = served("dead", files=[(ONE, (0,)), (ONE, (0,)), COPIES], chunks=3, lost=2)
-        self.assertIn("That affects 200 B,", judge(given).verdict.detail)
-        self.assertNotIn("That affects", judge(outdated(given)).verdict.detail)
+        self.assertIn("That affects 200 B,", assess(given).verdict.detail)
+        self.assertNotIn("That affects", assess(outdated(given)).verdict.detail)
 
     def test_loss_of_deleted_files(self):
         """Present files are called unaffected only by a fresh count, and not while they depend on a silent disk."""
@@ -506,7 +506,7 @@ class ProblemTests(SynchronousTestCase):
             (outdated(counted("dead")), "Some files cannot be read."),
             (counted("dead", "suspect"), "Some files cannot be read."),
         ):
-            loss, disk = judge(given).problems
+            loss, disk = assess(given).problems
             self.assertEqual((loss.summary, disk.effect), (said, said))
             self.assertEqual("No present file" in loss.effect, "deleted" in said)
             self.assertIn(f"Too few of {'its' if said.startswith('1') else 'their'} copies", loss.effect)
@@ -514,7 +514,7 @@ class ProblemTests(SynchronousTestCase):
     def test_no_leader(self):
         """It is one problem, whether some members answer or none."""
         raised = alarms(("no-leader", "nasa-3.m1"), ("member", "nasa-1.m1"), ("disk", "nasa-1"))
-        health = judge(served("suspect", "suspect", silent=[0, 1], alarms=raised, **NO_LEADER))
+        health = assess(served("suspect", "suspect", silent=[0, 1], alarms=raised, **NO_LEADER))
         for each in (health, unreachable(health, "no answer"), unreachable(None, "no answer")):
             self.assertEqual([(problem.kind, problem.subject) for problem in each.problems], [("no-leader", "")])
             self.assertEqual((each.is_serving, each.is_complete, each.can_read), (False, False, False))
@@ -522,14 +522,14 @@ class ProblemTests(SynchronousTestCase):
     def test_no_leader_on_full_disks(self):
         """Full disks are named as the reason, and are no problems of their own."""
         given = served(alarms=alarms(*(("metadata-space", f"nasa-{each}.m1") for each in "12")), **NO_LEADER)
-        (problem,) = judge(given).problems
+        (problem,) = assess(given).problems
         self.assertIn("Free space on the disks of /mnt/1 on nasa and /mnt/2 on nasa.", problem.sentence)
 
     def test_slow_leader(self):
         """A leader that the others follow is not called missing, and no recovery is advised."""
         given = served(silent=[0, 1], followed="nasa-1.m1", **NO_LEADER)
         self.assertEqual((identities(given), commands(given)), ([("member", "nasa-1.m1")], []))
-        self.assertIsNone(judge(given).can_read)
+        self.assertIsNone(assess(given).can_read)
 
 
 class AdviceTests(SynchronousTestCase):
@@ -556,7 +556,7 @@ class AdviceTests(SynchronousTestCase):
         for (hosts, seats), state, trouble in product(shapes, states, troubles):
             scheme = Scheme.copies(min(len(hosts), 4))
             given = served(*state, hosts=hosts, seats=seats, files=[(scheme, range(scheme.pieces))], **trouble)
-            health, layout = judge(given), given.layout
+            health, layout = assess(given), given.layout
             said = [health.verdict, health.problems, health.advice, unreachable(health, "").problems]
             text = repr([*said, metadata_sentence(layout), limits_of_promise([scheme], layout)])
             self.assertNotRegex(text, "dfs.{1,4}cluster|twistd|systemd|rebuild")
@@ -569,11 +569,11 @@ class AdviceTests(SynchronousTestCase):
     def test_keep_the_disk(self):
         """The owner is told not to erase a disk unless all files are known to be readable without it."""
         for files, is_told in (([COPIES], False), ([(ONE, (0,))], True), (None, True)):
-            self.assertEqual("Do not erase" in judge(served("failed", files=files)).problems[-1].sentence, is_told)
+            self.assertEqual("Do not erase" in assess(served("failed", files=files)).problems[-1].sentence, is_told)
 
     def test_damaged_file_in_the_trash(self):
         """The cure is named, but not in the first advice, which is all that a notice has."""
-        (problem,) = judge(served(chunks=1, lost=1)).problems
+        (problem,) = assess(served(chunks=1, lost=1)).problems
         self.assertRegex(problem.advice[-1].reason, "`dfs fsck` says how to erase it.* a minute later")
         self.assertNotRegex(problem.sentence, "dfs rm|erase")
 
@@ -589,9 +589,9 @@ class AdviceTests(SynchronousTestCase):
         """Nothing promises healing while files cannot be read, and a disk that was replaced is asked back."""
         given = served("dead", hosts="aaaaa", chunks=5, lost=2, left_ms=9000)
         disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
-        replaced = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+        replaced = assess(evolve(given, layout=evolve(given.layout, disks=disks)))
         self.assertIn("Keep the old disk, and bring it back.", replaced.problems[-1].sentence)
-        for health in (replaced, judge(served("failed", files=[(ONE, (0,))], dead_in_ms=30_000))):
+        for health in (replaced, assess(served("failed", files=[(ONE, (0,))], dead_in_ms=30_000))):
             said = repr((health.verdict, health.problems, health.advice))
             self.assertNotRegex(said, "heals by itself|starts to heal|Healed in|being filled")
 
@@ -604,7 +604,7 @@ class AdviceTests(SynchronousTestCase):
         ):
             given = served("dead", hosts="aaaaa", chunks=5, aside=aside, counting=counting)
             disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
-            health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+            health = assess(evolve(given, layout=evolve(given.layout, disks=disks)))
             (problem,) = health.problems
             self.assertIn(said, health.verdict.headline)
             self.assertEqual({each.text for each in (*problem.advice, *health.advice)}, {todo})
@@ -612,11 +612,11 @@ class AdviceTests(SynchronousTestCase):
 
     def test_words_for_a_dead_disk(self):
         """Only `dfs serve` names the user who must own a new disk.  The losses that are survived are further ones."""
-        health = judge(served("dead", silent=[0], files=[SHARDS]))
+        health = assess(served("dead", silent=[0], files=[SHARDS]))
         self.assertRegex(health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*prints the `chown`")
         self.assertNotIn("sudo chown", health.problems[0].sentence)
         refused = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 cannot be written: run `sudo chown anna /mnt/1`"),)
-        self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
+        self.assertIn("`sudo chown anna /mnt/1`", assess(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
     def test_words_in_a_container(self):
@@ -624,20 +624,20 @@ class AdviceTests(SynchronousTestCase):
         for platform, step in ("container", "folder for /mnt/1.*compose restart"), ("pod", "claim and the pod nasa"):
             given = served("dead", silent=[0], files=[SHARDS])
             given = evolve(given, layout=evolve(given.layout, platforms=frozenset({("a", platform)})))
-            self.assertRegex(sentence := judge(given).problems[0].sentence, step)
+            self.assertRegex(sentence := assess(given).problems[0].sentence, step)
             self.assertNotIn("Neither needs a restart", sentence)
 
     def test_second_disk_is_refused(self):
         """The owner who has given a second disk is told how to mend it, and not to add one."""
         refused = (Alarm("unused-folder", "a:/mnt/2", "/mnt/2 cannot be written: run `sudo chown anna /mnt/2`"),)
         for told, is_advised in ((), True), (refused, False):
-            health = judge(served(hosts="a", scheme=ONE, files=[(ONE, (0,))], alarms=told))
+            health = assess(served(hosts="a", scheme=ONE, files=[(ONE, (0,))], alarms=told))
             self.assertEqual("Add a second disk." in [each.text for each in health.advice], is_advised)
             self.assertIn("a second disk", health.advice[0].text)  # the refused folder may be that of --metadata
 
     def test_no_waiting_for_a_failed_disk(self):
         """The owner who is told to replace a disk is not also told to wait."""
-        health = judge(served("failed", chunks=5))
+        health = assess(served("failed", chunks=5))
         self.assertIn("mount an empty disk", health.problems[0].sentence)
         self.assertEqual(health.advice, ())
 
@@ -652,14 +652,14 @@ class AdviceTests(SynchronousTestCase):
     def test_cure_comes_first(self):
         """A disk that is mounted but not used is not sent to be replaced before its owner hears what it lacks."""
         lacking = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 has no usable key: copy it there"),)
-        (problem,) = judge(served("dead", alarms=lacking)).problems
+        (problem,) = assess(served("dead", alarms=lacking)).problems
         self.assertEqual(problem.advice[0].text, "/mnt/1 has no usable key: copy it there.")
         self.assertIn("If the disk is away or broken, check its cable", problem.advice[0].reason)
 
     def test_empty_mount_point(self):
         """The advice begins with the same step before and after `dfs serve` has reported that nothing is mounted."""
         empty = (Alarm("unused-folder", "a:/mnt/1", "nothing is mounted at /mnt/1"),)
-        before, after = (judge(served("dead", alarms=each)).problems[0].advice[0] for each in ((), empty))
+        before, after = (assess(served("dead", alarms=each)).problems[0].advice[0] for each in ((), empty))
         self.assertEqual(after.text, before.text)
         self.assertIn("Nothing is mounted at /mnt/1.", after.reason)
 
@@ -669,32 +669,32 @@ class AdviceTests(SynchronousTestCase):
             ("aabb", "Bring back the machine nasa. Check"),
             ("aaab", "Bring back /mnt/1 on nasa and /mnt/2 on nasa. Check"),
         ):
-            self.assertIn(said, judge(served(hosts=hosts, silent=[0, 1], **NO_LEADER)).problems[0].sentence)
+            self.assertIn(said, assess(served(hosts=hosts, silent=[0, 1], **NO_LEADER)).problems[0].sentence)
 
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
         self.assertEqual(commands(given), ["dfs whatif --lose /mnt/1"])
-        self.assertNotIn("empty disk", judge(given).problems[0].sentence)
+        self.assertNotIn("empty disk", assess(given).problems[0].sentence)
 
     def test_end_of_a_read_only_disk(self):
         """Under `dfs serve` the owner is told how to take it out, and that uploads wait for that."""
-        refused, disk = judge(served("read-only", hosts="aa", seats=(1,), scheme=TWO)).problems
+        refused, disk = assess(served("read-only", hosts="aa", seats=(1,), scheme=TWO)).problems
         self.assertIn("`umount -l /mnt/1`", disk.advice[1].text)
         self.assertIn("once /mnt/1 on nasa is unmounted", refused.advice[1].text)
         for other in (served("read-only", "read-only", hosts="aa", seats=(1,)), facts("read-only", hosts="ab")):
-            self.assertEqual(len(judge(other).problems[0].advice), 1)
+            self.assertEqual(len(assess(other).problems[0].advice), 1)
 
     def test_recovery(self):
         """It is not offered for a symptom.  Only a `dfs serve` that has looked for the cause offers it."""
         self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), [])
         self.assertEqual(commands(served(silent=[0], **NO_LEADER)), [])
-        (problem,) = unreachable(judge(served()), "no answer").problems
+        (problem,) = unreachable(assess(served()), "no answer").problems
         self.assertEqual([each.commands for each in problem.advice], [(), (), ()])
 
     def test_flags_of_the_reader(self):
         """A command reaches the cluster that the reader asked."""
-        advice = judge(served("dead")).problems[0].advice[-1]
+        advice = assess(served("dead")).problems[0].advice[-1]
         self.assertEqual(advice.lines(["--dir", "/my disk"]), ["dfs --dir '/my disk' retire nasa-1"])
 
     def test_better_scheme(self):
@@ -710,13 +710,13 @@ class AdviceTests(SynchronousTestCase):
         ):
             hosts = "".join(host * disks for host, disks in zip("ab", machines, strict=False))
             given = evolve(served(hosts=hosts, scheme=present, coding=Coding(machines, 0, False, "", ())), bytes=stored)
-            self.assertEqual("".join(each.text for each in judge(given).advice if each.commands), said)
+            self.assertEqual("".join(each.text for each in assess(given).advice if each.commands), said)
 
     def test_no_scheme_for_a_replaced_disk(self):
         """A silent disk and its replacement are not two disks, so 3+2 is advised only once five work."""
         for state, schemes in (("suspect", []), ("alive", ["3+2"])):
             given = served(state, hosts="aaaaa", scheme=CODED, coding=Coding((5,), 0, False, "", ()))
-            advised = [words for each in judge(given).advice for words in each.commands if "redundancy" in words]
+            advised = [words for each in assess(given).advice for words in each.commands if "redundancy" in words]
             self.assertEqual([words[-1] for words in advised], schemes)
 
 
@@ -735,6 +735,6 @@ class BackupTests(SynchronousTestCase):
     def test_put_off(self):
         """A change of users that waits for the backup's rest is told as that, and not as a failure."""
         resting = served(backups=Backups(1, 7_200_000, 100, False, False, True, 3_600_000))
-        (problem,) = judge(resting).problems
+        (problem,) = assess(resting).problems
         self.assertIn("change of users", problem.summary)
         self.assertIn("dfs meta backup", commands(resting))

@@ -13,7 +13,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.rights import GET, LIST, PUT, Below, Listing, Tagged, Throughout
 from dfs.protocol.patterns import Pattern, escaped
 from dfs.protocol.rights.conditions import ADDRESS, DELIMITER, PREFIX, SECURE, TAG, TIME, Test, values_of
-from dfs.protocol.rights.judge import Principal, Rules
+from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import as_permits, check_limits
 
 seeded = settings(max_examples=300, deadline=None, derandomize=True, database=None)

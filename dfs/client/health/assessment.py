@@ -18,7 +18,7 @@ from dfs.protocol.messages import ProblemKind, ServeOutage
 from dfs.protocol.values import NodeState
 
 
-def judge(facts: Facts) -> Health:
+def assess(facts: Facts) -> Health:
     """How safe the files are."""
     space, is_readable, survives = room(facts), can_read(facts), survival(facts)
     is_counted = facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports
