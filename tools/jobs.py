@@ -1,7 +1,8 @@
 """Run jobs beside one another, each in a fork of this process, and say what each found as soon as it ends.
 
-There are two lanes, since a test on real processes mostly waits where all else computes.  In each lane jobs begin in
-the order in which they are given.  When nothing is left to compute, the tests that wait take that lane's places too.
+There are two executors, since a test on real processes mostly waits where all else computes.  In each executor jobs
+begin in the order in which they are given.  When nothing is left to compute, the tests that wait take that executor's
+places too.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from typing import IO
 
 from trials import Outcome, start
 
-LANES = {"computing": 2, "waiting": 4}
-"""How many jobs of each lane run at once."""
+EXECUTORS = {"computing": 2, "waiting": 4}
+"""How many jobs of each executor run at once."""
 BESIDE = 6
 """The niceness of what computes: tests that measure time go first, and other work of the machine does not stop it."""
 
@@ -28,12 +29,12 @@ class Job:
     """Something that finds outcomes.
 
     :ivar again: runs it a second time, with logs of its own; None where load cannot change the outcome.
-    :ivar is_long: it begins before the others of its lane, so that it does not end last.
+    :ivar is_long: it begins before the others of its executor, so that it does not end last.
     """
 
     group: str
     run: Callable[[], list[Outcome]]
-    lane: str = "computing"
+    executor: str = "computing"
     again: Callable[[], list[Outcome]] | None = None
     is_long: bool = False
 
@@ -50,7 +51,7 @@ class Done:
 
 def find(job: Job, found: IO[bytes]) -> None:
     """Do a job; what it finds goes into the file that the fork shares with its parent."""
-    os.nice(BESIDE if job.lane == "computing" else 0)
+    os.nice(BESIDE if job.executor == "computing" else 0)
     pickle.dump(job.run(), found)
     found.flush()
 
@@ -58,21 +59,21 @@ def find(job: Job, found: IO[bytes]) -> None:
 def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
     """Run them all."""
     ordered = sorted(jobs, key=lambda job: not job.is_long)
-    waiting = {lane: [job for job in ordered if job.lane == lane] for lane in LANES}
+    waiting = {executor: [job for job in ordered if job.executor == executor] for executor in EXECUTORS}
     running: dict[int, tuple[Job, IO[bytes], float]] = {}
-    free = dict(LANES)
+    free = dict(EXECUTORS)
     while running or any(waiting.values()):
         if not waiting["computing"]:
             free = {"computing": 0, "waiting": sum(free.values())}
-        for lane, queue in waiting.items():
-            while queue and free[lane]:
+        for executor, queue in waiting.items():
+            while queue and free[executor]:
                 job = queue.pop(0)
                 found: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - closed when it was read
                 running[start(partial(find, job, found))] = (job, found, time.monotonic())
-                free[lane] -= 1
+                free[executor] -= 1
         pid, status, used = os.wait4(-1, 0)
         job, found, began = running.pop(pid)
-        free[job.lane] += 1
+        free[job.executor] += 1
         found.seek(0)
         with found:
             outcomes = [Outcome(f"a job of {job.group}", "failed", 0.0, f"it died with status {status}; see above")]

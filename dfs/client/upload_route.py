@@ -111,9 +111,9 @@ async def _upload_buffered(
 async def _upload_file_object(
     context: Context, file: BinaryIO, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
-    stream = from_file_object(file, lane, options.chunk_size_for(None))
+    executor = context.runtime.threads.serial_executor(f"upload {options.name}")  # a pipe may be quiet for hours
+    stream = from_file_object(file, executor, options.chunk_size_for(None))
     try:
         return await _upload_buffered(context, stream, options, progress)
     finally:
-        lane.stop()  # type: ignore[unused-awaitable]  # a read that is still blocked ends by itself
+        executor.stop()  # type: ignore[unused-awaitable]  # a read that is still blocked ends by itself

@@ -29,7 +29,7 @@ from dfs.client.upload.sources import READ
 from dfs.disk.marks import marks_of
 from dfs.protocol.errors import Busy
 from dfs.runtime.errors import DeadlineExceeded
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ledger import Column, Ledger
 from dfs.runtime.timeout import deadline
 
@@ -49,14 +49,14 @@ class _Folder:
     """A place for files.  Each has a thread of its own, so a disk that hangs holds up only its own files."""
 
     path: str
-    lane: ILane | None = None
+    executor: ISerialExecutor | None = None
     error: int = 0  # the errno of its last failure; 0 while it works
     retry_at: float = 0.0
 
     @property
     def depth(self) -> int:
         """How many calls its thread has yet to finish."""
-        return self.lane.depth if self.lane else 0
+        return self.executor.depth if self.executor else 0
 
 
 def _require_room(place: str | int, count: int) -> None:
@@ -115,7 +115,7 @@ class Spool:
     async def _open_in(self, folder: _Folder) -> SpoolFile | None:
         if self._is_stopped:
             return None
-        folder.lane = folder.lane or self._runtime.threads.lane(f"spool {folder.path}")
+        folder.executor = folder.executor or self._runtime.threads.serial_executor(f"spool {folder.path}")
         try:
             file = await self.run(folder, _create, folder.path)
         except OSError as error:
@@ -126,9 +126,9 @@ class Spool:
 
     async def run(self, folder: _Folder, function: Callable[..., T], *arguments: object) -> T:
         """Call the function on the folder's thread.  Raises OSError, also if the disk hangs."""
-        assert folder.lane is not None
+        assert folder.executor is not None
         try:
-            result: T = await deadline(folder.lane.run(function, *arguments), HANGS_AFTER, self._runtime.reactor)
+            result: T = await deadline(folder.executor.run(function, *arguments), HANGS_AFTER, self._runtime.reactor)
         except DeadlineExceeded:
             raise TimeoutError(errno.ETIMEDOUT, "the disk does not answer") from None
         return result
@@ -144,15 +144,15 @@ class Spool:
     def discard(self, folder: _Folder, file: BinaryIO) -> None:
         """Close a file on its folder's thread: freeing its blocks may wait for the disk."""
         self._open_files.add(-1)
-        if folder.lane is not None and not self._is_stopped:
-            _ = folder.lane.run(_close, file)
+        if folder.executor is not None and not self._is_stopped:
+            _ = folder.executor.run(_close, file)
 
     def stop(self) -> None:
         """End the threads, without waiting for a disk that hangs."""
         self._is_stopped = True
         for folder in self._folders:
-            if folder.lane is not None:
-                _ = folder.lane.stop()
+            if folder.executor is not None:
+                _ = folder.executor.stop()
 
 
 class SpoolFile:

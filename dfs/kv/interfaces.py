@@ -1,6 +1,6 @@
 """An ordered map of bytes to bytes with atomic batches.
 
-All calls block and come from one thread (the store's lane).  A key is 1 to
+All calls block and come from one thread (the store's executor).  A key is 1 to
 8,192 bytes, a value at most 1 MiB, a batch at most 128 MiB.  Order is that of unsigned bytes.
 """
 

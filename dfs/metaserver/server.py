@@ -1,8 +1,8 @@
 """One metadata server: tables, Raft, links, listening port; started and stopped in order.
 
-Start: lock the folder, open the tables on their lane, start Raft on the same lane, dial the other members, listen.
-Stop: the reverse.  Whatever breaks a promise (a failed sync, corruption, a broken invariant) ends the server for good:
-it answers nothing more, and ``on_fatal`` is called with a sentence that tells the operator what to do.
+Start: lock the folder, open the tables on their executor, start Raft on the same executor, dial the other members,
+listen.  Stop: the reverse.  Whatever breaks a promise (a failed sync, corruption, a broken invariant) ends the server
+for good: it answers nothing more, and ``on_fatal`` is called with a sentence that tells the operator what to do.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
 from dfs.raft.run_loop import RESTED
 from dfs.runtime.errors import DeadlineExceeded
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.listening import server_endpoint
 from dfs.runtime.timeout import deadline
 
@@ -95,7 +95,7 @@ class MetaServer(Service):
         self._starting: Deferred[None] | None = None
         self._watching: Deferred[None] | None = None
         self._lock: IDiskLock | None = None
-        self._lane: ILane | None = None
+        self._executor: ISerialExecutor | None = None
         self._machine: MetadataMachine | None = None
         self._raft: RaftNode | None = None
         self._port: IListeningPort | None = None
@@ -128,12 +128,12 @@ class MetaServer(Service):
 
     async def _start(self) -> None:
         config, threads = self.config, self._runtime.threads
-        self._lane = lane = threads.lane(f"tables {config.node}")
-        self._lock = await lane.run(lock_folder, self._disk, config.folder)
-        await lane.run(self.rings.load)
-        self._machine = machine = await lane.run(open_machine, config, self._disk)
-        await lane.run(lineage_file.follow, self._disk, config.folder, machine)
-        await self._own_tables.prepare(lane, machine)
+        self._executor = executor = threads.serial_executor(f"tables {config.node}")
+        self._lock = await executor.run(lock_folder, self._disk, config.folder)
+        await executor.run(self.rings.load)
+        self._machine = machine = await executor.run(open_machine, config, self._disk)
+        await executor.run(lineage_file.follow, self._disk, config.folder, machine)
+        await self._own_tables.prepare(executor, machine)
         self._raft = raft = RaftNode(
             config.raft(),
             self._runtime,
@@ -142,12 +142,12 @@ class MetaServer(Service):
             machine,
             self._transport,
             self._raft_failed,
-            lane,
+            executor,
             BackupLog(machine, self._disk_space) if config.is_backed_up else None,
         )
         services = self._services(machine, raft)
         self._service = service = MetaService(services, self._transport, raft, self._audit, self.rings)
-        self._identities.read(await lane.run(lambda: members(machine.store)))
+        self._identities.read(await executor.run(lambda: members(machine.store)))
         raft.watch_leadership(self)
         await raft.start()
         assert raft.identity is not None
@@ -161,7 +161,7 @@ class MetaServer(Service):
                 f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
             )
         await self._own_disk.start(self._disk, lambda: max(raft.waited, self._own_tables.waited))
-        self._disk_space.start(lane, machine, raft)
+        self._disk_space.start(executor, machine, raft)
         self._own_tables.start(raft, services.database)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
@@ -174,7 +174,7 @@ class MetaServer(Service):
         services.clock.start()
         self._transport.start(raft, services.descent, identity, service, self.cluster_time_ms)
         self._peers.start(identity)
-        self._growth.start(lane, machine)
+        self._growth.start(executor, machine)
         service.keys.exchange.start()
         upkeep = service.status, services.clock, self._disk_space, self._growth  # none of them finds a failure
         raft.rest_while_quiescent([each.ticker for each in upkeep])
@@ -292,14 +292,14 @@ class MetaServer(Service):
         if self._service is not None:
             self._service.guard.auditor.stop()
         await self._audit.stop()
-        if self._lane is not None:
+        if self._executor is not None:
             try:
-                await self._lane.run(self._release)
+                await self._executor.run(self._release)
             finally:
-                await self._lane.stop()
+                await self._executor.stop()
 
     def _release(self) -> None:
-        """Close the state machine, then release the folder's lock.  Runs on the lane."""
+        """Close the state machine, then release the folder's lock.  Runs on the executor."""
         try:
             if self._machine is not None:
                 self._machine.close()

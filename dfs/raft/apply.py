@@ -1,4 +1,4 @@
-"""The state machine's lane: committed entries in, answers out, one call at a time.
+"""The state machine's executor: committed entries in, answers out, one call at a time.
 
 The core hands out at most two batches that are not yet applied, so this queue is
 bounded.  A failure of the state machine is final for the node.
@@ -14,13 +14,13 @@ from twisted.python.failure import Failure
 
 from dfs.raft.interfaces import Command, IStateMachine
 from dfs.raft.messages import Entry, EntryKind
-from dfs.runtime.interfaces import ILane
+from dfs.runtime.interfaces import ISerialExecutor
 from dfs.runtime.timeout import when
 
 
 class Applier:
     """
-    Applies committed entries to the state machine, on its lane.  Used on the reactor thread.
+    Applies committed entries to the state machine, on its executor.  Used on the reactor thread.
 
     :param applied: called with each batch and the answers of its commands, in order.
     :param failed: called with the Failure of the state machine.
@@ -28,13 +28,13 @@ class Applier:
 
     def __init__(
         self,
-        lane: ILane,
+        executor: ISerialExecutor,
         machine: IStateMachine,
         applied: Callable[[tuple[Entry, ...], dict[int, bytes]], None],
         failed: Callable[[Failure], None],
     ) -> None:
         self.machine = machine
-        self._lane = lane
+        self._executor = executor
         self._applied = applied
         self._failed = failed
         self.stopped = False
@@ -47,19 +47,19 @@ class Applier:
             if entry.kind is not EntryKind.CONFIGURATION
         ]
         when(
-            self._lane.run(_apply, self.machine, commands),
+            self._executor.run(_apply, self.machine, commands),
             lambda answers: self._answered(answers, entries, commands),
             self._failed,
         )
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Another call on the state machine's lane, after what was asked before."""
-        return self._lane.run(function, *arguments)
+        """Another call on the state machine's executor, after what was asked before."""
+        return self._executor.run(function, *arguments)
 
     @property
     def is_idle(self) -> bool:
-        """Whether no call on the state machine's lane waits or runs."""
-        return not self._lane.depth
+        """Whether no call on the state machine's executor waits or runs."""
+        return not self._executor.depth
 
     def _answered(self, answers: list[bytes], entries: tuple[Entry, ...], commands: list[Command]) -> None:
         if not self.stopped:

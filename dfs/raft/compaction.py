@@ -24,7 +24,7 @@ from dfs.raft.config import NodeConfig
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.snapshot_sender import SnapshotSender
-from dfs.raft.storage.lane import StorageLane
+from dfs.raft.storage.queue import StorageQueue
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import LogStorage
 from dfs.runtime.timeout import when
@@ -37,7 +37,7 @@ class IBackupLog(Protocol):
     """What the log keeps, so that a lost state machine can be made anew from its backup."""
 
     def index(self) -> int:
-        """The last entry that the newest backup covers; 0 without one.  Called on the lane of the state machine."""
+        """The last entry that the newest backup covers; 0 without one.  Called on the executor of the state machine."""
 
     def most_length(self) -> int:
         """How many bytes of log may stay for it now."""
@@ -58,7 +58,7 @@ class Compactor:
         self,
         core: RaftCore,
         storage: LogStorage,
-        lane: StorageLane,
+        executor: StorageQueue,
         applier: Applier,
         sender: SnapshotSender,
         config: NodeConfig,
@@ -68,7 +68,7 @@ class Compactor:
     ) -> None:
         self._core = core
         self._storage = storage
-        self._lane = lane
+        self._executor = executor
         self._applier = applier
         self._sender = sender
         self.backlog: Callable[[], int] = int
@@ -109,9 +109,9 @@ class Compactor:
         now = self._seconds()
         if self._core.commit_index != self._seen_commit:
             self._seen_commit, self._seen_at = self._core.commit_index, now
-        elif self._seen_commit > self._marked and now - self._seen_at >= IDLE_TIME and self._lane.idle:
+        elif self._seen_commit > self._marked and now - self._seen_at >= IDLE_TIME and self._executor.idle:
             self._marked = self._seen_commit
-            self._watch(self._lane.run(self._storage.mark_commit, self._marked))
+            self._watch(self._executor.run(self._storage.mark_commit, self._marked))
         interval = self._config.sync_interval
         due = now - self._synced_at >= interval or now - self._applied_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
@@ -136,12 +136,12 @@ class Compactor:
             index = await self._last_unneeded() if has_room else self._durable_index
             index = min(index, self._core.keep_from(for_late=has_room) - 1, self._core.applied_index)
             term = self._core.term_at(index) if index > self._boundary else None
-            if term is None or self._lane.stopped:
+            if term is None or self._executor.stopped:
                 return
             mark = SnapshotMark(index, term)
             self._boundary = index
-            await self._lane.run(self._storage.compact, mark, self._core.configuration_at(index))
-            if not self._lane.stopped:
+            await self._executor.run(self._storage.compact, mark, self._core.configuration_at(index))
+            if not self._executor.stopped:
                 self._core.compacted(mark)
         finally:
             self._busy = False
@@ -149,12 +149,12 @@ class Compactor:
     async def _last_unneeded(self) -> int:
         """Apart from transfers in progress."""
         config, backup = self._config, self.backup
-        backed_up: int = await self._applier.run(backup.index) if backup and not self._lane.stopped else 0
-        if self._lane.stopped:
+        backed_up: int = await self._applier.run(backup.index) if backup and not self._executor.stopped else 0
+        if self._executor.stopped:
             return 0
         spared = self.backlog() if self._core.lagging_from() <= self._durable_index else 0
         lengths = (backup.most_length(), max(backup.due_length(), config.trailing_length)) if backup else ()
-        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, spared, *lengths)
+        ends: list[int] = await self._executor.run(self._before_last, config.trailing_length, spared, *lengths)
         trailing, backlog = ends[:2]
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
         if lengths:
@@ -168,7 +168,7 @@ class Compactor:
         return index if parked is None else min(index, parked)
 
     def _before_last(self, *lengths: int) -> list[int]:
-        """Call the storage's ``before_last`` for each length.  Runs on the lane."""
+        """Call the storage's ``before_last`` for each length.  Runs on the executor."""
         return [self._storage.before_last(length) for length in lengths]
 
     def _watch(self, done: Deferred[Any]) -> None:
@@ -178,5 +178,5 @@ class Compactor:
         """A full disk is not final here: no commit marker is written until there is room."""
         if failure.check(NoSpace) is not None:
             self._marked = self._storage.commit_index
-        elif not self._lane.stopped:
+        elif not self._executor.stopped:
             self._failed(failure)

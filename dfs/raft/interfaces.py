@@ -117,7 +117,7 @@ class ISnapshotSink(Interface):
 
 
 class IStateMachine(Interface):
-    """The replicated state.  Every method blocks and is called on one lane, one call at a time.
+    """The replicated state.  Every method blocks and is called on one executor, one call at a time.
 
     ``apply`` is deterministic: no clock, no chance, no hash order, no locale.
     """

@@ -1,8 +1,8 @@
 """The follower's side of a snapshot transfer: write pieces in order, verify, switch.
 
-Pieces are written on the state machine's lane, so installing waits for what is
+Pieces are written on the state machine's executor, so installing waits for what is
 being applied and the other way round.  At most ``PENDING_LENGTH`` bytes wait
-for the lane; a piece beyond that is dropped and sent again.
+for the executor; a piece beyond that is dropped and sent again.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ class SnapshotReceiver:
         return self._reception
 
     def _write(self, reception: _Reception, data: bytes) -> None:
-        """Write a piece to the state machine's sink, opening it if needed.  Runs on the lane."""
+        """Write a piece to the state machine's sink, opening it if needed.  Runs on the executor."""
         if reception.sink is None:
             reception.sink = self._applier.machine.receive_snapshot()
         reception.sink.write(data)
@@ -236,6 +236,6 @@ class SnapshotReceiver:
 
 
 def _abort(reception: _Reception) -> None:
-    """Discard a partly received snapshot.  Runs on the lane, after the queued writes."""
+    """Discard a partly received snapshot.  Runs on the executor, after the queued writes."""
     if reception.sink is not None:
         reception.sink.abort()

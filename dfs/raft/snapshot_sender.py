@@ -1,6 +1,6 @@
 """The leader's side of a snapshot transfer: go-back-N over messages that may be lost.
 
-The snapshot is read on the state machine's lane, ``piece_length`` bytes at a time.  A transfer holds at most
+The snapshot is read on the state machine's executor, ``piece_length`` bytes at a time.  A transfer holds at most
 ``window_pieces`` unacknowledged pieces in memory.  The follower answers each piece with the offset that it wants next.
 After ``RESEND_TICKS`` without an answer the window is sent again.  After ``GIVE_UP_TIMEOUTS`` election time-outs the
 transfer ends, and the core asks for another if it still needs one.
@@ -313,8 +313,8 @@ class SnapshotSender:
 
     def _close(self, transfer: _Transfer) -> None:
         """
-        Close a transfer's source on the lane, after any read in progress.  If it is still opening, ``_opened`` closes
-        it.
+        Close a transfer's source on the executor, after any read in progress.  If it is still opening, ``_opened``
+        closes it.
         """
         if transfer.source is not None:
             when(

@@ -25,7 +25,7 @@ from dfs.raft.membership import decode_configuration
 from dfs.raft.storage.identity import FILE_NAME as IDENTITY_NAME
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.storage import LogStorage, open_storage
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 
 _log = Logger()
 
@@ -70,20 +70,20 @@ async def open_member(
     disk: IDisk,
     folder: str,
     machine: IStateMachine,
-    log_lane: ILane,
-    apply_lane: ILane,
+    log_executor: ISerialExecutor,
+    apply_executor: ISerialExecutor,
 ) -> OpenedMember:
     """Open the folder, founding it if it is new.  Raises WrongCluster, StorageCorrupt, StorageFailed, Locked; then
     nothing stays open."""
-    applied: SnapshotMark = await apply_lane.run(machine.applied)
-    if applied.index and not await log_lane.run(disk.exists, f"{folder}/{IDENTITY_NAME}"):
+    applied: SnapshotMark = await apply_executor.run(machine.applied)
+    if applied.index and not await log_executor.run(disk.exists, f"{folder}/{IDENTITY_NAME}"):
         raise StorageCorrupt(
             f"{folder} holds no log, but the tables beside it end at entry {applied.index}: the log and its votes were "
             "lost. This member must not vote again under its name; see doc/by-hand.md to replace it."
         )
     cluster = config.cluster_id or config.founding().cluster
     founder = Identity(config.node, cluster, runtime.entropy(16), config.founding_payload())
-    storage: LogStorage = await log_lane.run(
+    storage: LogStorage = await log_executor.run(
         open_storage,
         disk,
         folder,
@@ -96,10 +96,10 @@ async def open_member(
     try:
         check_identity(storage.identity, config.node, config.cluster_id)
         check_members(storage.identity, config.members, storage.membership_changed or config.join)
-        durable: int = await apply_lane.run(machine.durable_index)
-        return _opened(storage, await log_lane.run(storage.view), applied, durable)
+        durable: int = await apply_executor.run(machine.durable_index)
+        return _opened(storage, await log_executor.run(storage.view), applied, durable)
     except Exception:
-        await log_lane.run(storage.close)
+        await log_executor.run(storage.close)
         raise
 
 

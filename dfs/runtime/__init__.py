@@ -2,7 +2,7 @@
 
 ::
 
-    interfaces.py      IThreads, ILane, and Runtime: what a server is given to run on
+    interfaces.py      IThreads, ISerialExecutor, and Runtime: what a server is given to run on
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
     reactors.py        several reactors that share one event loop, for servers that share a process
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try

@@ -13,7 +13,7 @@ class DeadlineExceeded(Exception):
 
 
 class ThreadsStopped(Exception):
-    """A call was asked of a lane or pool that is stopping or has stopped."""
+    """A call was asked of a serial executor or pool that is stopping or has stopped."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"{name} was stopped and accepts no more calls")

@@ -19,7 +19,7 @@ from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.names import Names
 
 
-class ILane(Interface):
+class ISerialExecutor(Interface):
     """A thread that runs calls in order.  It owns a resource such as a store, a log or a file."""
 
     name = Attribute("For logs and traces.")
@@ -27,8 +27,8 @@ class ILane(Interface):
 
     def run(function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """
-        Call ``function`` on the lane's thread, after all earlier calls.  The Deferreds fire in order, on the reactor
-        thread.  Cancelling gives up the result, not the work.
+        Call ``function`` on the executor's thread, after all earlier calls.  The Deferreds fire in order, on the
+        reactor thread.  Cancelling gives up the result, not the work.
         """
 
     def busy_with() -> tuple[object, float]:
@@ -45,8 +45,8 @@ class IThreads(Interface):
     def run(function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Call ``function`` on a pooled thread.  The Deferred fires on the reactor thread.  No order is promised."""
 
-    def lane(name: str) -> ILane:
-        """A new lane.  It lives until its ``stop``."""
+    def serial_executor(name: str) -> ISerialExecutor:
+        """A new executor.  It lives until its ``stop``."""
 
     def stop() -> Deferred[None]:
         """Stop all; fires when every thread ended."""

@@ -1,6 +1,6 @@
 """Real threads behind :class:`dfs.runtime.interfaces.IThreads`.
 
-*Workers* are a queue and the threads that take from it: one thread for a lane,
+*Workers* are a queue and the threads that take from it: one thread for a serial executor,
 several for the pool.  Threads start at the first call, not at construction,
 because twistd forks between making a service and starting it.
 
@@ -8,7 +8,7 @@ because twistd forks between making a service and starting it.
 wake-up pipe, a system call with both threads fighting for the interpreter lock.  So
 a thread appends its result to a shared list and wakes the reactor only when the
 list was empty: under load one wake-up carries many results.  Since one list
-serves all and one thread serves a lane, the order within a lane is kept.
+serves all and one thread serves a serial executor, the order within a serial executor is kept.
 
 Queues have no bound of their own: whoever asks bounds what it asks for and
 looks at ``depth``.
@@ -31,7 +31,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.runtime.errors import ThreadsStopped
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 
 POOL_THREADS = 8
 """Threads of the pool: they wait for the disk or hash with the interpreter lock released."""
@@ -64,7 +64,7 @@ class Completions:
             deliver(result)
 
 
-@implementer(ILane)
+@implementer(ISerialExecutor)
 class Workers:
     """A queue and at most ``size`` threads that serve it.  Used on the reactor thread only."""
 
@@ -125,7 +125,7 @@ class Workers:
             thread.join()
 
     def _start_thread(self) -> None:
-        # A daemon thread, so that a process which dies of an error is not held back by an idle lane.
+        # A daemon thread, so that a process which dies of an error is not held back by an idle executor.
         thread = threading.Thread(target=self._work, name=f"{self.name}-{len(self._threads)}", daemon=True)
         thread.owner = self._owner  # type: ignore[attr-defined]
         self._threads.append(thread)
@@ -163,7 +163,7 @@ class Workers:
 
 @implementer(IThreads)
 class PoolThreads:
-    """The threads of one server or client: a pool, and lanes as they are asked for.
+    """The threads of one server or client: a pool, and executors as they are asked for.
 
     :param owner: the server's name, where several share a process. See :func:`owner_of`.
     """
@@ -178,7 +178,7 @@ class PoolThreads:
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         return self._pool.run(function, *arguments)
 
-    def lane(self, name: str) -> Workers:
+    def serial_executor(self, name: str) -> Workers:
         return self.workers(name, 1)
 
     def workers(self, name: str, size: int) -> Workers:

@@ -90,11 +90,11 @@ class Disk:
         self.lengths: dict[str, int] = {}
         self._unwanted: dict[str, MemberFolder] = {}
         self._key_proof: DiskKey | None = None
-        self.lane = runtime.threads.lane(f"disk {path}")
+        self.executor = runtime.threads.serial_executor(f"disk {path}")
         self._runtime = runtime
         self._secrets = secrets
         self._saved_secrets: Mapping[str, bytes] = {}
-        self._folder: LockedFolder | None = None  # while the disk is in use; only the lane uses it
+        self._folder: LockedFolder | None = None  # while the disk is in use; only the executor uses it
         self._inode: tuple[int, int] | None = None
         self._busy_since: float | None = None
         self._next_look = 0.0
@@ -149,7 +149,7 @@ class Disk:
 
         :param prove: gets the folder's lineage, which is read anew, in the disk's thread.
         """
-        verdict: Verdict = await self.lane.run(self._erase, name, prove)
+        verdict: Verdict = await self.executor.run(self._erase, name, prove)
         self._next_look = 0.0
         return verdict
 
@@ -179,7 +179,7 @@ class Disk:
         self._wants_log = False
         self._unwanted.clear()
         self._key_proof = None
-        self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
+        self.executor.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll(self) -> None:
         """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
@@ -202,7 +202,7 @@ class Disk:
             checking.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     async def _check(self) -> None:
-        fingerprint = await self.lane.run(self._system.fingerprint, self.path, LOOKED_AT)
+        fingerprint = await self.executor.run(self._system.fingerprint, self.path, LOOKED_AT)
         if fingerprint is None or fingerprint != self._fingerprint:
             await self._poll(is_unsaved=False)
             self._fingerprint = fingerprint
@@ -220,8 +220,8 @@ class Disk:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
             while self._unwanted:
                 name, proof = self._unwanted.popitem()
-                await self.lane.run(self._delete, name, self.lineages.pop(name, None), proof)
-            seen = await self.lane.run(look, self._system, self.path, self._runtime, self._keys)
+                await self.executor.run(self._delete, name, self.lineages.pop(name, None), proof)
+            seen = await self.executor.run(look, self._system, self.path, self._runtime, self._keys)
             await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
             self.contents = seen
             if before is None or not seen.is_like(before):
@@ -250,7 +250,7 @@ class Disk:
         names = {*seen.set_aside, *([METADATA] if seen.has_metadata else [])}
         found = {} if is_new else {name: each for name, each in self.lineages.items() if name in names}
         if is_new and seen.has_metadata and not is_locked:
-            lineage = await self.lane.run(lineage_file.read_file, files, f"{root}/{METADATA}")
+            lineage = await self.executor.run(lineage_file.read_file, files, f"{root}/{METADATA}")
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
         reads_log = self._wants_log
         self._wants_log = False
@@ -258,9 +258,9 @@ class Disk:
         for name in sorted(names):
             if reads_log if name == METADATA else is_locked and name not in found:
                 view = files if is_locked else OverlayDisk(files)
-                found[name] = await self.lane.run(lineage_file.read_member, view, f"{root}/{name}")
+                found[name] = await self.executor.run(lineage_file.read_member, view, f"{root}/{name}")
                 if name != METADATA:
-                    lengths[name] = await self.lane.run(_length_of, files, f"{root}/{name}")
+                    lengths[name] = await self.executor.run(_length_of, files, f"{root}/{name}")
         self.lengths = lengths
         self.lineages = found
         self.is_log_read = (self.is_log_read and not is_new) or reads_log
@@ -277,10 +277,10 @@ class Disk:
     async def _save(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
         """Returns why it failed, or ""."""
         try:
-            await self.lane.run(self._write, seen, record, secrets, self._key_proof)
+            await self.executor.run(self._write, seen, record, secrets, self._key_proof)
         except DiskError as error:
             if error.errno == errno.EAGAIN:
-                return LEFT_LOCKED if await self.lane.run(self._system.is_left_locked, seen.folder) else IN_USE
+                return LEFT_LOCKED if await self.executor.run(self._system.is_left_locked, seen.folder) else IN_USE
             return f"cannot be written: {error.reason}"
         return ""
 

@@ -239,8 +239,8 @@ class Machine:
 
     def look_at(self, path: str) -> Deferred[FolderContents]:
         """What a folder holds that is not named."""
-        lane = self._runtime.threads.lane(f"disk {path}")
-        return lane.run(look, self._system, path, self._runtime, self.options.disk_keys)
+        executor = self._runtime.threads.serial_executor(f"disk {path}")
+        return executor.run(look, self._system, path, self._runtime, self.options.disk_keys)
 
     def path_of(self, name: str) -> str:
         """What the owner calls a disk: its mount point if it is of this machine, and else its name."""
@@ -339,7 +339,7 @@ class Machine:
         for disk in self.disks:
             disk.release()
         begun = self._runtime.reactor.seconds()
-        while any(disk.lane.depth for disk in self.disks) and self._runtime.reactor.seconds() - begun < SLOW_START:
+        while any(disk.executor.depth for disk in self.disks) and self._runtime.reactor.seconds() - begun < SLOW_START:
             await pause(self._runtime.reactor, POLL)
 
     def first_disk(self) -> Disk:

@@ -35,7 +35,7 @@ def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
 def _member_folder(machine: Machine, disk: Disk) -> restore.Destination:
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
-    return restore.Destination(folder.files, disk.lane, f"{folder.root}/{METADATA}", machine.options.store)
+    return restore.Destination(folder.files, disk.executor, f"{folder.root}/{METADATA}", machine.options.store)
 
 
 def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
@@ -88,11 +88,13 @@ async def make(
     disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
     name = member_name(record.name, record.member_number + 1)
     former = machine.config.epoch
-    target = evolve(_member_folder(machine, disk), has_log=disk is with_log, lane=runtime.threads.lane("recovery"))
+    target = evolve(
+        _member_folder(machine, disk), has_log=disk is with_log, executor=runtime.threads.serial_executor("recovery")
+    )
     least = next_epoch(machine.highest_epoch, runtime.random.random())
     work = restore.prepare(runtime, cluster_of(machine), target, name, least, log, bases)
     done = await _unless_one_hangs(Deferred.fromCoroutine(work), [each for each, _ in disks], runtime)
-    await target.lane.stop()
+    await target.executor.stop()
     if done is None:
         return _replayed(disk)
     if away := sorted({*machine.config.disks} - {record.name for _, record in disks}):
@@ -107,7 +109,7 @@ async def make(
     machine.change_branch(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
     try:
-        await disk.lane.run(restore.install, target)
+        await disk.executor.run(restore.install, target)
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
     disk.is_log_read = False
@@ -167,7 +169,9 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Call
         target = _member_folder(machine, disk)
         is_unfinished = False
         with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
-            is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, target), HANGS_AFTER, runtime.reactor)
+            is_unfinished = await deadline(
+                disk.executor.run(restore.is_unfinished, target), HANGS_AFTER, runtime.reactor
+            )
         if is_unfinished:
             servers.has_members = True
             meta = machine.branch_addresses

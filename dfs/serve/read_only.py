@@ -228,7 +228,9 @@ class ReadOnlyCluster:
 
     async def _look(self, path: str) -> FolderContents:
         runtime = self._runtime
-        work = runtime.threads.lane(f"disk {path}").run(look, self._system, path, runtime, self._options.disk_keys)
+        work = runtime.threads.serial_executor(f"disk {path}").run(
+            look, self._system, path, runtime, self._options.disk_keys
+        )
         try:
             seen: FolderContents = await deadline(work, HANGS_AFTER, runtime.reactor)
         except DeadlineExceeded:

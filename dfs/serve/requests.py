@@ -61,7 +61,7 @@ async def _served_disk(machine: Machine) -> Disk | None:
     """One that a running `dfs serve` has locked.  Raises CommandFailed."""
     for disk, _ in machine.in_use():
         folder = disk.contents.folder if disk.contents and not disk.problem else None
-        if folder is not None and await disk.lane.run(_is_served, folder):
+        if folder is not None and await disk.executor.run(_is_served, folder):
             return disk
     return None
 
@@ -174,14 +174,16 @@ async def answer(machine: Machine, runtime: Runtime, handlers: Mapping[str, Hand
 
 
 async def _answer(disk: Disk, asking: Path, handler: Handler, runtime: Runtime) -> None:
-    argument = await deadline(disk.lane.run(_take, asking), TIMEOUT, runtime.reactor)
+    argument = await deadline(disk.executor.run(_take, asking), TIMEOUT, runtime.reactor)
     if argument is None:
         return
     try:
         outcome = (await handler(argument), "", 0)
     except CommandFailed as failure:
         outcome = (failure.message, failure.hint, failure.exit_code)
-    await deadline(disk.lane.run(_replace, _answer_to(asking), json.dumps(outcome).encode()), TIMEOUT, runtime.reactor)
+    await deadline(
+        disk.executor.run(_replace, _answer_to(asking), json.dumps(outcome).encode()), TIMEOUT, runtime.reactor
+    )
 
 
 def _take(asking: Path) -> str | None:

@@ -46,7 +46,7 @@ from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_rivals
 
 UNFINISHED = "restore.json"
@@ -56,13 +56,13 @@ AGAIN = "nothing was deleted; run this command again, without any disk that is b
 
 @frozen
 class Destination:
-    """The folder of a member, and the lane on which its disk is touched.
+    """The folder of a member, and the executor on which its disk is touched.
 
     :ivar has_log: a member without tables lies there, and its log may be replayed.
     """
 
     disk: IDisk
-    lane: ILane
+    executor: ISerialExecutor
     folder: str
     engine: str = AUTO
     has_log: bool = False
@@ -161,9 +161,9 @@ async def prepare(
         try:
             if not (base or wall_ms):
                 _refuse_nothing(cluster, bases)
-            if target.has_log and not base and await target.lane.run(_leave_to_the_log, folder, target):
+            if target.has_log and not base and await target.executor.run(_leave_to_the_log, folder, target):
                 return None
-            known = await target.lane.run(folder.chunk_servers)
+            known = await target.executor.run(folder.chunk_servers)
             answering = {server.name for server in lists.servers}
             absent = [name for name in known if name not in answering]
             more = [known[name] for name in absent if await lists.answers(name, known[name])]
@@ -173,9 +173,9 @@ async def prepare(
                 incarnations = {server.incarnation for server in lists.servers}
                 held = Held(lists.founding, outline.file_id, outline.generation, incarnations)
                 choice = _choice(folder.lineage, bases)
-                done: Restored = await target.lane.run(folder.finish, member, held, epoch, choice, runtime)
+                done: Restored = await target.executor.run(folder.finish, member, held, epoch, choice, runtime)
         finally:
-            await target.lane.run(folder.close)
+            await target.executor.run(folder.close)
         if more:  # they may have a newer backup, and higher ids
             wider = Cluster(cluster.key, tuple(dict.fromkeys((*cluster.chunk_servers, *more))))
             return await prepare(runtime, wider, target, member, epoch, log, bases)
@@ -185,7 +185,7 @@ async def prepare(
         )  # fmt: skip
         if base is not None:
             progress = evolve(progress, path=base.path, lost=base.lost, has_every_change=base.has_every_change)
-        await target.lane.run(_write_progress, target, progress)
+        await target.executor.run(_write_progress, target, progress)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, StoreError, RaftError) as error:
@@ -198,7 +198,7 @@ async def prepare(
 async def _compare_with_indexes(folder: RestoredFolder, lists: ReplicaLists, target: Destination) -> None:
     async for span in lists.index():
         replicas = {server.incarnation: rows for server, rows in span.rows.items()}
-        await target.lane.run(folder.compare, span.after.to_bytes(12), span.upto.to_bytes(12), replicas)
+        await target.executor.run(folder.compare, span.after.to_bytes(12), span.upto.to_bytes(12), replicas)
 
 
 def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
@@ -221,18 +221,21 @@ async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: C
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
-        if len(await target.lane.run(recent_replays, target.disk, target.folder, runtime.wall_time())) >= MAX_REPLAYS:
+        if (
+            len(await target.executor.run(recent_replays, target.disk, target.folder, runtime.wall_time()))
+            >= MAX_REPLAYS
+        ):
             raise CommandFailed(f"the damage came {MAX_REPLAYS} times in a week, so the disk or the memory fails")
         await lists.reach(cluster.chunk_servers, (), may_find_none=False)
         search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
         folder, _, wall_ms = await _load_newest(search, Bases(), cluster, target, log)
-        if not await target.lane.run(_replay, folder, target, runtime.wall_time()):
+        if not await target.executor.run(_replay, folder, target, runtime.wall_time()):
             outrun = f"the log of changes does not reach back to the backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of the metadata can be read")
     except (CommandFailed, DFSError, DiskError, StoreError, RaftError) as error:
         await lists.close()
         with suppress(DiskError):  # the first error says more, and the next try removes the draft
-            await target.lane.run(target.disk.remove_tree, target.draft)
+            await target.executor.run(target.disk.remove_tree, target.draft)
         raise CommandFailed(error.message if isinstance(error, CommandFailed | DFSError) else str(error)) from error
     await lists.close()
 
@@ -245,10 +248,10 @@ def _replay(folder: RestoredFolder, target: Destination, now: float) -> bool:
 class _UntriedBases:
     """The bases that have not been tried yet.  Backups join them only as far as they could be chosen."""
 
-    def __init__(self, search: BackupSearch, bases: Bases, lane: ILane) -> None:
+    def __init__(self, search: BackupSearch, bases: Bases, executor: ISerialExecutor) -> None:
         self._search = search
         self._bases = bases
-        self._lane = lane
+        self._executor = executor
         self._current = list(bases.current)
         self._backups: list[FoundBackup] = []
         self._others = list(bases.others)
@@ -281,7 +284,7 @@ class _UntriedBases:
         later = 0
         if isinstance(best, Base):
             with suppress(DiskError, StoreError, ValueError):  # the attempt to load it tells the owner of that
-                later = await self._lane.run(newest_file_id, best.disk, best.folder, open_tables)
+                later = await self._executor.run(newest_file_id, best.disk, best.folder, open_tables)
         if not later and self._backups:  # a member whose tables do not tell is compared with the newest backup only
             backup = best if isinstance(best, FoundBackup) else self._backups[0]
             later = first_id_after_backup(self._lineage(backup), backup.file.file_id)
@@ -293,17 +296,17 @@ async def _load_newest(
 ) -> tuple[RestoredFolder, Base | None, int]:
     """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
     ring = Ring.decode(cluster.key)
-    untried = _UntriedBases(search, bases, target.lane)
+    untried = _UntriedBases(search, bases, target.executor)
     while True:
         base = await untried.take_best()
-        folder = await target.lane.run(
+        folder = await target.executor.run(
             RestoredFolder, target.disk, target.draft, ring.cluster, open_tables, target.engine
         )
         if base is None:
             return folder, None, 0
         try:
             if isinstance(base, Base):
-                await target.lane.run(folder.copy_member, base.disk, base.folder)
+                await target.executor.run(folder.copy_member, base.disk, base.folder)
                 return folder, base, folder.wall_ms
             return folder, None, await _load_backup(search, base, ring, folder, target)
         except (ValueError, StoreCorrupt, StorageCorrupt, NotFound) as error:
@@ -312,9 +315,9 @@ async def _load_newest(
                 log(f"the metadata on {base.path} {why}")
             else:
                 log(f"the backup of the metadata from {_when(base.file.created_ms)} {why}")
-            await target.lane.run(folder.close)
+            await target.executor.run(folder.close)
         except Exception:
-            await target.lane.run(folder.close)
+            await target.executor.run(folder.close)
             raise
 
 
@@ -340,10 +343,10 @@ async def _load_backup(
     if not backup.file.whole:
         raise BadBackup("is not complete on these disks")
     reader = BackupReader(key_of)
-    sink = await target.lane.run(folder.receive)
+    sink = await target.executor.run(folder.receive)
     for chunk in backup.file.chunks:
-        await target.lane.run(_feed, reader, sink, await search.read_chunk(backup, chunk))
-    await target.lane.run(sink.commit)
+        await target.executor.run(_feed, reader, sink, await search.read_chunk(backup, chunk))
+    await target.executor.run(sink.commit)
     assert reader.head is not None
     return reader.head.wall_ms
 
@@ -420,7 +423,7 @@ async def finish(
             log(f"the chunks of {file.info.name!r} are gone{' (it was deleted or replaced)' if file.is_past else ''}")
 
     try:
-        progress = await target.lane.run(_read_progress, target)
+        progress = await target.executor.run(_read_progress, target)
         addresses = tuple(dict.fromkeys((*cluster.chunk_servers, *progress.chunk_servers)))
         is_of_member = bool(progress.path)
         settings = Settings(cluster.key, meta, addresses, False, True, REQUEST_TIMEOUT, may_find_none=is_of_member)
@@ -430,7 +433,7 @@ async def finish(
         if silent := [each for each in report.absent if each in cluster.chunk_servers and not progress.path]:
             raise CommandFailed(f"the recovery failed: the chunk server at {silent[0]} does not answer", AGAIN)
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
-        await target.lane.run(_end_progress, target)
+        await target.executor.run(_end_progress, target)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, ValueError) as error:

@@ -66,7 +66,7 @@ async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
         if record.member and only in ("", record.member) and folder is not None:
             try:
-                end, lineage, is_whole = await deadline(disk.lane.run(_inspect, folder), TIMEOUT, runtime.reactor)
+                end, lineage, is_whole = await deadline(disk.executor.run(_inspect, folder), TIMEOUT, runtime.reactor)
                 disk.lineages[METADATA] = lineage
                 survivors.append(Survivor(record.member, disk, folder, end, lineage, is_whole))
             except (RaftError, DiskError, DeadlineExceeded) as error:
@@ -127,7 +127,7 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
     name = member_name(disk.saved.name, number)
     log = f"{folder.root}/{METADATA}/raft"
     try:
-        work = disk.lane.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
+        work = disk.executor.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
         epoch = await deadline(work, TIMEOUT, runtime.reactor)
     except DeadlineExceeded as error:
         raise CommandFailed(f"the recovery failed: {disk.path} does not answer", AGAIN) from error

@@ -28,7 +28,7 @@ from dfs.protocol.interfaces import Block
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef, FileId, Generation
-from dfs.runtime.interfaces import ILane, IThreads, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, IThreads, Runtime
 from dfs.simulation.world.disk import SimulatedDisk
 
 CLUSTER = bytes(range(16))
@@ -70,7 +70,7 @@ class InlineThreads:
         for call in waiting:
             call()
 
-    def lane(self, name: str) -> ILane:
+    def serial_executor(self, name: str) -> ISerialExecutor:
         raise NotImplementedError(name)
 
     def stop(self) -> Deferred[None]:

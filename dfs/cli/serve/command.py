@@ -436,7 +436,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         tell(answer)
         return 0
     for disk, _ in machine.in_use():
-        await disk.lane.run(check_owner, disk.path, KEY_FILE)
+        await disk.executor.run(check_owner, disk.path, KEY_FILE)
     if is_there:  # only now, because the owner could not use a mark that root has made
         await runtime.threads.run(_check_other_machines, machine)
     for note in machine.encryption_notes():

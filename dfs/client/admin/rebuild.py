@@ -159,7 +159,7 @@ class Rebuild:
         self._show_gone = show_gone
         self._progress = ProgressLog(runtime, log)
         self._lists = ReplicaLists(runtime, settings.key, settings.patience)
-        self._lane = runtime.threads.lane("rebuild")  # of the catalog
+        self._executor = runtime.threads.serial_executor("rebuild")  # of the catalog
         self._known = Known()
         self._catalog: Catalog | None = None
         self._highest = (FileId(0), Generation(0))  # of the replicas that were seen
@@ -203,7 +203,7 @@ class Rebuild:
             outline = await self._lists.outline()
             self._highest = outline.file_id, outline.generation
 
-        catalog = self._catalog = await self._lane.run(Catalog, self._runtime.entropy(64), self._known)
+        catalog = self._catalog = await self._executor.run(Catalog, self._runtime.entropy(64), self._known)
         await self._fill(metadata, catalog)
         has_begun = known_below and not merge_from
         if not settings.dry_run and self._highest[0] and not has_begun:
@@ -253,8 +253,8 @@ class Rebuild:
         await self._lists.close()
         await metadata.stop()
         if self._catalog is not None:
-            await self._lane.run(self._catalog.close)
-        await self._lane.stop()
+            await self._executor.run(self._catalog.close)
+        await self._executor.stop()
 
     # ---- who is there
 
@@ -305,7 +305,7 @@ class Rebuild:
 
         async for lists in self._pages(catalog.new_lists()):
             for extents in lists:
-                await self._lane.run(catalog.compose, extents)
+                await self._executor.run(catalog.compose, extents)
 
     async def _find_oldest_lost(self, metadata: LeaderCaller, catalog: Catalog) -> int | None:
         """The id of the oldest whole file that the metadata lacks, if there is one.  Older files that it does not
@@ -347,10 +347,10 @@ class Rebuild:
             page = await self._tell(metadata, ListRecipes(extents, first_row))
             if not isinstance(page, RecipePage):
                 raise BadRequest("the metadata does not list its recipes")
-            for file_id in await self._lane.run(catalog.lacking, page.contents):
+            for file_id in await self._executor.run(catalog.lacking, page.contents):
                 await self._read_file(catalog, file_id)
             first_row = page.next_row
-        for file_id in await self._lane.run(catalog.lacking_content, extents):
+        for file_id in await self._executor.run(catalog.lacking_content, extents):
             await self._read_file(catalog, file_id)
 
     def _footers_of(self, file_id: int, replicas: int = FOOTER_PAGE) -> AsyncIterator[Footers]:
@@ -389,7 +389,7 @@ class Rebuild:
             found = await gather(self._runtime.reactor, (self._read_recipe(holders[content]) for content in some))
             recipes += [(content, recipe) for content, recipe in zip(some, found, strict=True) if recipe is not None]
 
-        await self._lane.run(catalog.add, footers.files, recipes)
+        await self._executor.run(catalog.add, footers.files, recipes)
         self._found += sum(not self._known(file.file_id) for file in footers.files)
 
     async def _read_recipe(self, replicas: Sequence[tuple[Server, DescribedReplica]]) -> Recipe | None:
@@ -405,8 +405,8 @@ class Rebuild:
         return None
 
     async def _pages(self, items: Iterator[Item], size: int = PAGE) -> AsyncIterator[list[Item]]:
-        """Take items from an iterator of the catalog, on its lane."""
-        while page := await self._lane.run(list, islice(items, size)):
+        """Take items from an iterator of the catalog, on its executor."""
+        while page := await self._executor.run(list, islice(items, size)):
             yield page
 
     # ---- what is recorded

@@ -21,7 +21,7 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.protocol.digests import matches
 from dfs.protocol.messages import ChunkInfo, ReplicaPlace
-from dfs.runtime.interfaces import ILane
+from dfs.runtime.interfaces import ISerialExecutor
 
 _log = Logger()
 
@@ -51,11 +51,11 @@ class ReadQueue:
     """
 
     def __init__(
-        self, reactor: IReactorTime, lane: ILane, timeout: float, on_trouble: Callable[[object], None]
+        self, reactor: IReactorTime, executor: ISerialExecutor, timeout: float, on_trouble: Callable[[object], None]
     ) -> None:
         self.depth = 0
         self._reactor = reactor
-        self._lane = lane
+        self._executor = executor
         self._timeout = timeout
         self._on_trouble = on_trouble
         self._gathered: list[_Read] = []
@@ -79,7 +79,7 @@ class ReadQueue:
     def close(self) -> None:
         """Let the thread end after the reads that wait.  Nobody waits for that, because its disk may hang."""
         self._flush()
-        self._lane.stop()  # type: ignore[unused-awaitable]
+        self._executor.stop()  # type: ignore[unused-awaitable]
 
     def _flush(self) -> None:
         self._is_flush_due = False
@@ -91,7 +91,7 @@ class ReadQueue:
         self._gathered = []
         self._gathered_length = 0
         timer = self._reactor.callLater(self._timeout, self._timed_out, reads)
-        self._lane.run(_read_all, reads).addBoth(self._job_ended, reads, timer)  # type: ignore[unused-awaitable]
+        self._executor.run(_read_all, reads).addBoth(self._job_ended, reads, timer)  # type: ignore[unused-awaitable]
 
     def _timed_out(self, reads: Sequence[_Read]) -> None:
         self._on_trouble("it is slow")

@@ -172,7 +172,7 @@ class _Loop:
         self._target = target
         self._name = target.name
         self._receiver = receiver
-        self._lane = runtime.threads.lane(f"events-{target.name}")
+        self._executor = runtime.threads.serial_executor(f"events-{target.name}")
         self._buckets: dict[str, _Bucket] = {}
         self.attempts = 0
         self.is_closed = False
@@ -185,8 +185,8 @@ class _Loop:
 
     def close(self) -> None:
         self.is_closed = True
-        _ = self._lane.run(self._receiver.close).addErrback(lambda _: None)  # the threads may have stopped already
-        _ = self._lane.stop()
+        _ = self._executor.run(self._receiver.close).addErrback(lambda _: None)  # the threads may have stopped already
+        _ = self._executor.stop()
 
     async def round(self, client: BaseClient) -> bool:
         """A turn for each bucket with new changes.  Returns whether more could be posted at once."""
@@ -229,7 +229,7 @@ class _Loop:
 
     async def _post(self, due: Sequence[_Due]) -> Posted:
         documents = (for_webhook(each.event, each.rule.name) for each in due)
-        posted: Posted = await self._lane.run(self._receiver.post, documents, TURN)
+        posted: Posted = await self._executor.run(self._receiver.post, documents, TURN)
         self.attempts += 1
         return posted
 

@@ -78,7 +78,7 @@ class ConnectTests(SynchronousTestCase):
         closing = Deferred.fromCoroutine(client.close())
         reactor.advance(1.0)
         self.successResultOf(closing)
-        self.assertRaises(ThreadsStopped, client._context.runtime.threads.lane, "more")
+        self.assertRaises(ThreadsStopped, client._context.runtime.threads.serial_executor, "more")
 
     def test_no_reactor(self) -> None:
         """Who has no reactor is told which modules need none."""

@@ -16,21 +16,21 @@ class StreamTests(SynchronousTestCase):
         """A stream is read on a thread of its own, which ends with the upload: however many are quiet, the threads of
         the pool are there for the others."""
         cluster = FakeCluster()
-        threads, pooled, lanes = cluster.host.runtime.threads, [], []
-        run, lane = threads.run, threads.lane
+        threads, pooled, executors = cluster.host.runtime.threads, [], []
+        run, executor = threads.run, threads.serial_executor
 
         def note_run(function: Any, *arguments: Any) -> Any:
             pooled.append(function)
             return run(function, *arguments)
 
-        def note_lane(name: str) -> Any:
-            lanes.append(lane(name))
-            return lanes[-1]
+        def note_executor(name: str) -> Any:
+            executors.append(executor(name))
+            return executors[-1]
 
         self.patch(threads, "run", note_run)
-        self.patch(threads, "lane", note_lane)
+        self.patch(threads, "serial_executor", note_executor)
         source = io.BufferedReader(io.BytesIO(sample(3 * CHUNK)))
         cluster.run(cluster.client.upload(source, "name", chunk_size=CHUNK))
         self.assertNotIn(source.read, pooled)
-        (own,) = lanes
+        (own,) = executors
         self.failureResultOf(own.run(source.read), ThreadsStopped)

@@ -38,7 +38,7 @@ class Issuer:
         self.registration, self.provider = registration, registration.provider
         self.failure, self.failures = "", 0
         self._runtime, self._seconds = runtime, runtime.reactor.seconds
-        self._lane, self._fetching = runtime.threads.lane(f"provider {self.provider.name}"), Lock()
+        self._executor, self._fetching = runtime.threads.serial_executor(f"provider {self.provider.name}"), Lock()
         self._keys: list[PublicKey] = []
         self._tried = self._fetched = -math.inf
         self._fetches = 0  # that have begun
@@ -47,7 +47,7 @@ class Issuer:
     def stop(self) -> None:
         """Stop the issuer's thread, without waiting for a call in progress."""
         self._is_stopped = True
-        _ = self._lane.stop()
+        _ = self._executor.stop()
 
     async def claims_of(self, token: str) -> Claims:
         """Verify an ID token and return its claims, fetching the provider's keys if needed.  Raises BadToken too."""
@@ -108,17 +108,17 @@ class Issuer:
         return await self.call(url, urlencode(form).encode(), headers)
 
     async def call(self, url: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> Answer:
-        if self._lane.depth >= MAX_WAITING:
+        if self._executor.depth >= MAX_WAITING:
             raise Unavailable(f"too many sign-ins wait for {self.provider.name}", "try again")
         is_wanted = True
 
         def unless_given_up() -> Answer:
-            """A lane runs even cancelled calls.  They would delay later ones, and the end of the process."""
+            """A serial executor runs even cancelled calls.  They would delay later ones, and the end of the process."""
             if self._is_stopped or not is_wanted:
                 raise ThreadsStopped(self.provider.name)
             return fetch(url, body, headers, self.provider.authority)
 
-        calling = cancellable(self._lane.run(unless_given_up))
+        calling = cancellable(self._executor.run(unless_given_up))
         try:
             answer: Answer = await deadline(calling, ISSUER_TIMEOUT, self._runtime.reactor)
         except DeadlineExceeded:

@@ -248,7 +248,7 @@ class SpoolTests(MemoryCase):
         spool = self.gateway.services.memory.spool
         file = self.cluster.run(spool.open())
         self.addCleanup(file.close)
-        self.patch(file._folder, "lane", SimpleNamespace(run=lambda *_: Deferred(), depth=1))
+        self.patch(file._folder, "executor", SimpleNamespace(run=lambda *_: Deferred(), depth=1))
         write = Deferred.fromCoroutine(file.append([b"x"]))
         self.advance(HANGS_AFTER + 1)
         self.failureResultOf(write, Busy)

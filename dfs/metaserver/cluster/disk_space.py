@@ -28,7 +28,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
 from dfs.raft.node import RaftNode
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ticker import Ticker
 
 _log = Logger()
@@ -58,9 +58,9 @@ class DiskSpace:
         self._space: Space | None = None  # at the last look
         self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
 
-    def start(self, lane: ILane, machine: MetadataMachine, raft: RaftNode) -> None:
-        """:param lane: that of the tables."""
-        self._lane, self._machine, self._raft, self._is_running = lane, machine, raft, True
+    def start(self, executor: ISerialExecutor, machine: MetadataMachine, raft: RaftNode) -> None:
+        """:param executor: that of the tables."""
+        self._executor, self._machine, self._raft, self._is_running = executor, machine, raft, True
         raft.allow_backlog(self._backlog)
         self.ticker.start(now=True)
 
@@ -102,7 +102,7 @@ class DiskSpace:
 
     async def _look(self) -> None:
         try:
-            space, for_log = await self._lane.run(self._keep_reserve)
+            space, for_log = await self._executor.run(self._keep_reserve)
             if for_log and self._is_running:
                 await self._raft.reserve(for_log)
         except (DiskError, StoreError) as error:  # the probe of the disk, or the next change, reports it

@@ -15,7 +15,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.health import DiskInfo, disk_info
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ticker import Ticker
 
 WITNESSES = ("raft/identity", "raft/term-and-vote")
@@ -35,7 +35,7 @@ class OwnDisk:
         self._config, self._runtime, self._alarms, self._probed = config, runtime, alarms, probed
         self._watch: DiskWatch | None = None
         self._ticker: Ticker | None = None
-        self._lane: ILane | None = None
+        self._executor: ISerialExecutor | None = None
         self._probed_at = -math.inf
 
     async def start(self, disk: IDisk, waited: Callable[[], float]) -> None:
@@ -44,9 +44,9 @@ class OwnDisk:
         :param waited: tells for how many seconds the log or the tables have been in their present call.
         """
         config = self._config
-        self._lane = lane = self._runtime.threads.lane(f"probe {config.node}")
-        probe = await lane.run(Probe, disk, config.folder, "LOCK", WITNESSES)
-        self._watch = watch = DiskWatch(probe, lane.run, config.probe_interval, self._found)
+        self._executor = executor = self._runtime.threads.serial_executor(f"probe {config.node}")
+        probe = await executor.run(Probe, disk, config.folder, "LOCK", WITNESSES)
+        self._watch = watch = DiskWatch(probe, executor.run, config.probe_interval, self._found)
         watch.is_in_doubt = lambda: waited() > DOUBT
         self._ticker = Ticker(self._runtime.reactor, watch.tick_length, watch.tick, "probe")
         self._ticker.start()
@@ -56,8 +56,8 @@ class OwnDisk:
         """Waits for a running probe, unless the disk is known to have failed."""
         if self._ticker is not None:
             self._ticker.stop()
-        if self._lane is not None:
-            stopped = self._lane.stop()
+        if self._executor is not None:
+            stopped = self._executor.stop()
             if self._watch is None or self._watch.condition.state is not DiskState.FAILED:
                 await stopped
 

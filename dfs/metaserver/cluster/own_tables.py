@@ -28,7 +28,7 @@ from dfs.metaserver.damaged_tables import ASIDE, TablesHang, remove_aside
 from dfs.metaserver.database import Database
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.node import RaftNode
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.options import SCRUB_PERIOD
 from dfs.runtime.rest import rest_after
 from dfs.runtime.ticker import Ticker
@@ -89,10 +89,10 @@ class OwnTables:
         self._worked = 0.0  # seconds that the slices of the latest pass took
         self._resting: IDelayedCall | None = None
 
-    async def prepare(self, lane: ILane, machine: MetadataMachine) -> None:
+    async def prepare(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
         """Call this before any entry is applied.  Raises DiskError."""
-        self._lane, self._machine = lane, machine
-        self._has_aside = await lane.run(self._load)
+        self._executor, self._machine = executor, machine
+        self._has_aside = await executor.run(self._load)
         if not machine.applied().index:  # new tables need no pass yet, and it would wake a disk that has come to rest
             machine.scrub.ended = int(self._runtime.wall_time())
 
@@ -139,7 +139,7 @@ class OwnTables:
         return self._ticks * INTERVAL
 
     def _watch(self) -> None:
-        call, cpu = self._lane.busy_with()
+        call, cpu = self._executor.busy_with()
         if call is None or call != self._call:
             self._call, self._cpu_before, self._ticks, self._sound_ticks = call, cpu, 0, 0
         else:
@@ -183,7 +183,7 @@ class OwnTables:
             begun = clock.seconds()
             saves = begun - self._saved_at >= SAVE_INTERVAL
             self._saved_at = begun if saves else self._saved_at
-            if await self._lane.run(self._slice, self._limit, saves, int(self._runtime.wall_time())):
+            if await self._executor.run(self._slice, self._limit, saves, int(self._runtime.wall_time())):
                 await self._passed()
                 return
             if not self._ticker.running:
@@ -218,7 +218,7 @@ class OwnTables:
         _log.info("the scrub has read all tables, and they match their hash")
         if self._has_aside and self._ticker.running:
             try:
-                await self._lane.run(remove_aside, self._disk, self._config.folder)
+                await self._executor.run(remove_aside, self._disk, self._config.folder)
             except DiskError as error:
                 _log.warn("the damaged tables could not be removed: {error}", error=error)
             self._has_aside = False

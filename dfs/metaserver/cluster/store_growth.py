@@ -22,7 +22,7 @@ from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import GetRoom, ProblemKind, RoomFound
-from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ticker import Ticker
 from dfs.runtime.timeout import when
 
@@ -70,9 +70,9 @@ class StoreGrowth:
         self._rest = 0  # ticks
         self._small_at = -1  # the last applied entry when the tables were found small enough
 
-    def start(self, lane: ILane, machine: MetadataMachine) -> None:
-        """:param lane: that of the tables."""
-        self._lane, self._machine = lane, machine
+    def start(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
+        """:param executor: that of the tables."""
+        self._executor, self._machine = executor, machine
         if machine.is_provisional:
             self.ticker.start()
 
@@ -94,12 +94,12 @@ class StoreGrowth:
 
     async def _work(self) -> None:
         index = self._machine.head.index
-        count = await self._lane.run(lambda: self._machine.store.count())
+        count = await self._executor.run(lambda: self._machine.store.count())
         if count <= self._config.convert_above:
             self._small_at = index
         try:
             if count > self._config.convert_above and (self.has_turn or await self._take_turn()):
-                while self.ticker.running and await self._lane.run(self._step):
+                while self.ticker.running and await self._executor.run(self._step):
                     pass
         except NotConverted as error:
             self._put_off(count, error)
@@ -114,8 +114,8 @@ class StoreGrowth:
 
     def _step(self) -> bool:
         """
-        Convert the next slice of the tables, on the lane.  The copy must not take the space with which files can still
-        be deleted.
+        Convert the next slice of the tables, on the executor.  The copy must not take the space with which files can
+        still be deleted.
         """
         if self._space.is_short:
             self._machine.abandon_conversion()

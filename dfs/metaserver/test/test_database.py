@@ -17,7 +17,7 @@ from dfs.raft.errors import Stopped
 
 
 class Tables:
-    """A Raft member whose lane answers at once, and the tables behind it, which hold one number."""
+    """A Raft member whose executor answers at once, and the tables behind it, which hold one number."""
 
     reads_at_once = is_machine_idle = False
 

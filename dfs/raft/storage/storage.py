@@ -55,7 +55,7 @@ class Write:
 
 
 class LogStorage:
-    """What a member keeps on disk.  Every method blocks, and all run on one lane.  Any error but NoSpace is final:
+    """What a member keeps on disk.  Every method blocks, and all run on one executor.  Any error but NoSpace is final:
     the storage refuses every later call.
 
     :ivar machine_reserved: tells how many bytes the state machine can write on a disk without free space.

@@ -14,7 +14,7 @@ from dfs.disk.errors import DiskError
 from dfs.raft.errors import NotLeader, OutcomeUnknown, Stopped, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.interfaces import IStateMachine
 from dfs.raft.run_loop import HANG, RunLoop
-from dfs.raft.storage.lane import MAX_WAITING_READYS
+from dfs.raft.storage.queue import MAX_WAITING_READYS
 from dfs.raft.test.shells import Cluster, ListMachine, Member, Store, node_of, outcome
 
 
@@ -435,7 +435,7 @@ class DiskTests(SynchronousTestCase):
         capacity, disk.capacity = disk.capacity, disk.used
         cluster.propose(b"x" * 40_000)
         cluster.world.run(60.0)
-        self.assertLessEqual(len(running_of(follower).lane._waiting), MAX_WAITING_READYS)
+        self.assertLessEqual(len(running_of(follower).executor._waiting), MAX_WAITING_READYS)
         disk.capacity = capacity
         self.assertEqual(len(cluster.settle()), 2)
 

@@ -83,8 +83,8 @@ class SenderTests(SynchronousTestCase):
         self.assertEqual(b"".join(piece.data for piece in self.pieces)[-1000:], b"x" * 1000)
 
     def test_nothing_is_read_on_the_loop(self) -> None:
-        """R43: making a snapshot takes nothing of the loop: it is opened and read on the state machine's lane alone, a
-        piece at a time, so no call of the lane lasts longer than one piece."""
+        """R43: making a snapshot takes nothing of the loop: it is opened and read on the state machine's executor
+        alone, a piece at a time, so no call of the executor lasts longer than one piece."""
         applier = LaterApplier(ListMachine(Store(now=(SnapshotMark(9, 3), (b"x" * 1000,)))))
         self.sender._applier = applier  # type: ignore[assignment]
         self.sender.wanted("b", 5)

@@ -1,4 +1,4 @@
-"""Real threads: order in a lane, results on the reactor thread, batches, stopping."""
+"""Real threads: order in a serial executor, results on the reactor thread, batches, stopping."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.runtime.errors import ThreadsStopped
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.runtime.threads import PoolThreads
 
 WAIT_TIMEOUT = 20.0
@@ -23,15 +23,15 @@ import gc, threading
 from unittest.mock import Mock
 from dfs.runtime.threads import PoolThreads
 
-lane = PoolThreads(Mock()).lane("tables")
-lane.run(threading.Event().wait)
+executor = PoolThreads(Mock()).serial_executor("tables")
+executor.run(threading.Event().wait)
 for threshold in range(1, 40):
     gc.set_threshold(threshold)
     for _ in range(50):
         cycle = [threading.local()]  # to free it, the interpreter locks its list of threads
         cycle.append(cycle)
         del cycle
-        lane.busy_with()
+        executor.busy_with()
 assert gc.isenabled()
 __import__("os")._exit(0)
 """
@@ -67,8 +67,9 @@ class PoolThreadsTests(SynchronousTestCase):
         self.successResultOf(stopped)
 
     def test_busy_with(self) -> None:
-        """A lane shows the same place for as long as it is in one call, and another in the next of the same code."""
-        lane, entered, go_on = self.threads.lane("tables"), threading.Semaphore(0), threading.Lock()
+        """A serial executor shows the same place for as long as it is in one call, and another in the next of the same
+        code."""
+        executor, entered, go_on = self.threads.serial_executor("tables"), threading.Semaphore(0), threading.Lock()
         places = []
 
         def block() -> None:
@@ -76,19 +77,19 @@ class PoolThreadsTests(SynchronousTestCase):
             go_on.acquire()
 
         go_on.acquire()
-        calls = [lane.run(block), lane.run(block)]
+        calls = [executor.run(block), executor.run(block)]
         for _ in calls:
             entered.acquire()
-            while (place := lane.busy_with()[0]) != lane.busy_with()[0] or "block" not in repr(place):
+            while (place := executor.busy_with()[0]) != executor.busy_with()[0] or "block" not in repr(place):
                 pass
             places.append(place)
             go_on.release()
         self.waker.turn_until(calls[1])
         self.assertNotEqual(places[0], places[1])
-        self.assertIsNone(lane.busy_with()[0])
+        self.assertIsNone(executor.busy_with()[0])
 
     def test_busy_with_beside_garbage(self) -> None:
-        """A look at a lane does not freeze the process if a collection falls due in the middle of it."""
+        """A look at a serial executor does not freeze the process if a collection falls due in the middle of it."""
         subprocess.run([sys.executable, "-c", LOOKS_BESIDE_GARBAGE], check=True, timeout=WAIT_TIMEOUT)
 
     def result(self, deferred: Deferred[Any]) -> Any:
@@ -96,9 +97,9 @@ class PoolThreadsTests(SynchronousTestCase):
         return self.successResultOf(deferred)
 
     def test_provides_interfaces(self) -> None:
-        """Pool and lane provide their interfaces."""
+        """Pool and executor provide their interfaces."""
         verifyObject(IThreads, self.threads)
-        verifyObject(ILane, self.threads.lane("log"))
+        verifyObject(ISerialExecutor, self.threads.serial_executor("log"))
 
     def test_runs_elsewhere_and_answers_here(self) -> None:
         """The function runs on another thread, its result comes back on this one."""
@@ -114,15 +115,16 @@ class PoolThreadsTests(SynchronousTestCase):
 
     def test_failures_come_back(self) -> None:
         """What the function raises is the Deferred's failure, and the thread lives on."""
-        lane = self.threads.lane("log")
-        failed = lane.run(int, "x")
+        executor = self.threads.serial_executor("log")
+        failed = executor.run(int, "x")
         self.waker.turn_until(failed)
         self.failureResultOf(failed, ValueError)
-        self.assertEqual(self.result(lane.run(int, "3")), 3)
+        self.assertEqual(self.result(executor.run(int, "3")), 3)
 
-    def test_lane_keeps_order(self) -> None:
-        """Calls of a lane run one at a time on one thread, and their results come in the order of asking (R63)."""
-        lane = self.threads.lane("log")
+    def test_executor_keeps_order(self) -> None:
+        """Calls of a serial executor run one at a time on one thread, and their results come in the order of asking
+        (R63)."""
+        executor = self.threads.serial_executor("log")
         ran: list[tuple[int, int]] = []
         fired: list[int] = []
 
@@ -130,21 +132,21 @@ class PoolThreadsTests(SynchronousTestCase):
             ran.append((number, threading.get_ident()))
             return number
 
-        calls = [lane.run(work, number).addCallback(fired.append) for number in range(500)]
-        self.assertEqual(lane.depth, 500)
+        calls = [executor.run(work, number).addCallback(fired.append) for number in range(500)]
+        self.assertEqual(executor.depth, 500)
         self.result(calls[-1])
         self.assertEqual(fired, list(range(500)))
         self.assertEqual([number for number, _ in ran], list(range(500)))
         self.assertEqual(len({ident for _, ident in ran}), 1)
-        self.assertEqual(lane.depth, 0)
+        self.assertEqual(executor.depth, 0)
 
     def test_one_wakeup_for_a_batch(self) -> None:
         """Results that gather while the reactor is busy share one wake-up."""
-        lane = self.threads.lane("log")
+        executor = self.threads.serial_executor("log")
         ended = threading.Event()
-        calls = [lane.run(int, number) for number in range(100)]
-        calls.append(lane.run(ended.set))
-        # The lane ran everything before the reactor turned once; only the last result may be on its way still.
+        calls = [executor.run(int, number) for number in range(100)]
+        calls.append(executor.run(ended.set))
+        # The executor ran everything before the reactor turned once; only the last result may be on its way still.
         self.assertTrue(ended.wait(WAIT_TIMEOUT))
         self.result(calls[-1])
         self.assertEqual([self.successResultOf(call) for call in calls[:-1]], list(range(100)))
@@ -158,39 +160,39 @@ class PoolThreadsTests(SynchronousTestCase):
 
     def test_cancelling_gives_up_the_result_only(self) -> None:
         """A cancelled call fails at once; its work is still done."""
-        lane = self.threads.lane("log")
+        executor = self.threads.serial_executor("log")
         gate = threading.Event()
         ran: list[str] = []
-        first = lane.run(gate.wait, WAIT_TIMEOUT)
-        second = lane.run(ran.append, "second")
+        first = executor.run(gate.wait, WAIT_TIMEOUT)
+        second = executor.run(ran.append, "second")
         second.cancel()
         self.failureResultOf(second, CancelledError)
         gate.set()
         self.result(first)
-        self.result(lane.run(int, "1"))
+        self.result(executor.run(int, "1"))
         self.assertEqual(ran, ["second"])
 
     def test_stop_waits_and_refuses(self) -> None:
         """Stopping ends what was asked before, refuses what is asked after, and fires when the thread is gone."""
-        lane = self.threads.lane("log")
+        executor = self.threads.serial_executor("log")
         gate = threading.Event()
-        done = lane.run(gate.wait, WAIT_TIMEOUT)
-        stopped, again = lane.stop(), lane.stop()
+        done = executor.run(gate.wait, WAIT_TIMEOUT)
+        stopped, again = executor.stop(), executor.stop()
         self.assertNoResult(stopped)
-        self.failureResultOf(lane.run(int, "1"), ThreadsStopped)
+        self.failureResultOf(executor.run(int, "1"), ThreadsStopped)
         gate.set()
         self.result(stopped)
         self.result(again)
         self.assertEqual(self.successResultOf(done), True)
         self.assertNotIn("log-0", [thread.name for thread in threading.enumerate()])
-        self.successResultOf(lane.stop())
+        self.successResultOf(executor.stop())
 
     def test_stop_of_all(self) -> None:
-        """Stopping the threads stops pool and lanes, and no lane can be made afterwards."""
-        lane = self.threads.lane("log")
-        calls = [lane.run(int, "1"), self.threads.run(int, "2")]
+        """Stopping the threads stops pool and executors, and no executor can be made afterwards."""
+        executor = self.threads.serial_executor("log")
+        calls = [executor.run(int, "1"), self.threads.run(int, "2")]
         self.stop()
         self.assertEqual([self.successResultOf(call) for call in calls], [1, 2])
         self.failureResultOf(self.threads.run(int, "1"), ThreadsStopped)
-        self.failureResultOf(lane.run(int, "1"), ThreadsStopped)
-        self.assertRaises(ThreadsStopped, self.threads.lane, "late")
+        self.failureResultOf(executor.run(int, "1"), ThreadsStopped)
+        self.assertRaises(ThreadsStopped, self.threads.serial_executor, "late")

@@ -52,14 +52,14 @@ THIRD_FORMAT = b"""{"version": 3, "cluster": "00ff", "name": "nas-2", "port": 71
 SERVED = LineageReport("nas-1.m1", 1, Lineage((Run(1, 2, 3),), 5, 4), led_ms=0)
 
 
-class Lanes:
+class Executors:
     """Calls run at once, but those for the paths in ``hanging`` never end."""
 
     def __init__(self, hanging, name=""):
         self._hanging, self._name = hanging, name
 
-    def lane(self, name):
-        return Lanes(self._hanging, name)
+    def serial_executor(self, name):
+        return Executors(self._hanging, name)
 
     def run(self, function, *arguments):
         hangs = any(self._name.endswith(path) for path in self._hanging)
@@ -71,7 +71,7 @@ class MachineCase(SynchronousTestCase):
         self.folder = os.path.realpath(self.mktemp())
         self.a, self.b, self.c = (os.path.join(self.folder, name) for name in "abc")
         self.clock, self.hanging, self.told, self.machine = Clock(), set(), [], None
-        self.runtime = evolve(fake_runtime(), reactor=self.clock, threads=Lanes(self.hanging))
+        self.runtime = evolve(fake_runtime(), reactor=self.clock, threads=Executors(self.hanging))
         self.patch(os, "environ", {**os.environ, "XDG_CONFIG_HOME": self.folder})
         self.patch(mounts, "risk_of", lambda mount: None)  # the checkout may lie on any file system
         self.addCleanup(self.stop)

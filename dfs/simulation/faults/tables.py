@@ -36,13 +36,13 @@ def add_a_stray(node: SimulatedNode) -> None:
 
 def spin(node: SimulatedNode) -> None:
     """The next call on the thread of the tables never returns."""
-    node.program._lane.spins = True
+    node.program._executor.spins = True
 
 
 def has_sound_tables(node: SimulatedNode) -> bool:
     """Whether a member runs with tables that are neither damaged nor being fetched."""
     core = core_of(node.program) if node.up and not node.stopping else None
-    if core is None or core.needs_snapshot or node.program.is_damaged or node.program._lane.spins:
+    if core is None or core.needs_snapshot or node.program.is_damaged or node.program._executor.spins:
         return False
     machine = node.program._machine
     store = machine._store

@@ -112,10 +112,10 @@ def has_moved(scrub: Scrub, position: bytes) -> bool:
 async def slow_tables(env: Environment) -> None:
     """A call of 20 s changes nothing.  One of five minutes costs the lead, and neither the process nor the tables."""
     leader = await outgrow_the_log(env)
-    leader.program._lane.delay = 20.0
+    leader.program._executor.delay = 20.0
     await env.sleep(25.0)
     check(await env.leader() is leader, "a slow call has cost the lead")
-    leader.program._lane.delay = 300.0
+    leader.program._executor.delay = 300.0
     await env.sleep(40.0)
     check(await env.leader() is not leader, "the stalled member still leads")
     await env.put("meanwhile")
@@ -129,7 +129,7 @@ async def tables_wait_for_ever(env: Environment) -> None:
     await outgrow_the_log(env)
     blocked, frozen = await env.followers()
     frozen.host.disk.freeze()
-    blocked.program._lane.delay = 1e6
+    blocked.program._executor.delay = 1e6
     await env.sleep(HANG_TICKS + 10.0)
     frozen.host.disk.thaw()
     await env.sleep(5.0)  # a member records its damage before it ends, and that has waited for the disk

@@ -58,7 +58,7 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
     known = restore.Cluster(read_key_file(host.disk, KEY_FILE), tuple(f"{each.host.ip}:{PORT}" for each in running))
 
     def place() -> restore.Destination:
-        return restore.Destination(host.disk, host.runtime.threads.lane("disk"), DATA, "memory")
+        return restore.Destination(host.disk, host.runtime.threads.serial_executor("disk"), DATA, "memory")
 
     for cut in cuts:
         host.restart()

@@ -15,7 +15,7 @@ from zope.interface import implementer
 from dfs.disk.errors import DiskError
 from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import Folder, LockedFolder
@@ -97,37 +97,37 @@ class Drive:
         return {word for word in words if any(word in content for content in contents)}
 
 
-@implementer(ILane)
-class _DriveLane:
+@implementer(ISerialExecutor)
+class _DriveExecutor:
     """The thread by which `dfs serve` uses a mount point.  Its calls wait while the drive there hangs."""
 
-    def __init__(self, lane: ILane, find_files: Callable[[], SimulatedDisk | None]) -> None:
-        self.name = lane.name
-        self._lane = lane
+    def __init__(self, executor: ISerialExecutor, find_files: Callable[[], SimulatedDisk | None]) -> None:
+        self.name = executor.name
+        self._executor = executor
         self._find_files = find_files
 
     @property
     def depth(self) -> int:
-        return int(self._lane.depth)
+        return int(self._executor.depth)
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         files = self._find_files()
         if files is None or files.held is None:
-            return self._lane.run(function, *arguments)
+            return self._executor.run(function, *arguments)
         thawed: Deferred[None] = Deferred()
         files.held.append(partial(thawed.callback, None))
-        return thawed.addCallback(lambda _: self._lane.run(function, *arguments))
+        return thawed.addCallback(lambda _: self._executor.run(function, *arguments))
 
     def busy_with(self) -> tuple[object, float]:
-        return self._lane.busy_with()
+        return self._executor.busy_with()
 
     def stop(self) -> Deferred[None]:
-        return self._lane.stop()
+        return self._executor.stop()
 
 
 @implementer(IThreads)
 class DriveThreads:
-    """The threads of `dfs serve`, which uses several drives and names a lane after each mount point."""
+    """The threads of `dfs serve`, which uses several drives and names a serial executor after each mount point."""
 
     def __init__(self, threads: IThreads, system: SimulatedSystem) -> None:
         self._threads = threads
@@ -136,9 +136,9 @@ class DriveThreads:
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         return self._threads.run(function, *arguments)
 
-    def lane(self, name: str) -> ILane:
+    def serial_executor(self, name: str) -> ISerialExecutor:
         path = name.removeprefix("disk ")
-        return _DriveLane(self._threads.lane(name), lambda: self._system.mounts.get(path))
+        return _DriveExecutor(self._threads.serial_executor(name), lambda: self._system.mounts.get(path))
 
     def stop(self) -> Deferred[None]:
         return self._threads.stop()

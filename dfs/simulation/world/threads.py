@@ -3,7 +3,7 @@
 A call takes effect at one instant (its function runs without interruption), after a drawn
 wait for the disk, and its result is delivered when the disk's costs and a drawn scheduling
 delay have passed: a crash between may find nothing done, or all done and nobody told.  Calls
-of a lane start, run and answer one after the other; calls of the pool overlap, and answer in
+of a serial executor start, run and answer one after the other; calls of the pool overlap, and answer in
 the order that the draws give.
 
 What was asked of a host that went down is neither run nor answered.  SimulatedCrash
@@ -23,7 +23,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.runtime.errors import ThreadsStopped
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 from dfs.simulation.world.reactor import SimulatedReactor
 
@@ -34,7 +34,7 @@ SWITCH = 0.00005
 _Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
 
 
-@implementer(ILane)
+@implementer(ISerialExecutor)
 class SimulatedWorkers:
     """A queue and ``size`` simulated threads that serve it.
 
@@ -138,7 +138,7 @@ class SimulatedThreads:
         self.disk = disk
         self._draw = random.random
         self._pool = SimulatedWorkers("pool", size, self)
-        self._lanes: list[SimulatedWorkers] = []
+        self._executors: list[SimulatedWorkers] = []
         self._stopped = False
 
     def wait(self) -> float:
@@ -154,15 +154,15 @@ class SimulatedThreads:
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         return self._pool.run(function, *arguments)
 
-    def lane(self, name: str) -> SimulatedWorkers:
+    def serial_executor(self, name: str) -> SimulatedWorkers:
         if self._stopped:
             raise ThreadsStopped(name)
-        self._lanes = [lane for lane in self._lanes if not lane.ended]
-        lane = SimulatedWorkers(name, 1, self)
-        self._lanes.append(lane)
-        return lane
+        self._executors = [executor for executor in self._executors if not executor.ended]
+        executor = SimulatedWorkers(name, 1, self)
+        self._executors.append(executor)
+        return executor
 
     def stop(self) -> Deferred[None]:
         self._stopped = True
-        ended = gatherResults([crew.stop() for crew in (self._pool, *self._lanes)])
+        ended = gatherResults([crew.stop() for crew in (self._pool, *self._executors)])
         return ended.addCallback(lambda _: None)

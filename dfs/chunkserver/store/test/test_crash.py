@@ -37,7 +37,7 @@ from dfs.protocol.errors import DiskFailed
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import QuarantineVerdict, SetAside
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 
 ROOT = "/srv/data"
@@ -63,7 +63,7 @@ class DyingThreads:
         except Exception:
             return fail()
 
-    def lane(self, name: str) -> ILane:
+    def serial_executor(self, name: str) -> ISerialExecutor:
         raise NotImplementedError(name)
 
     def stop(self) -> Deferred[None]:

@@ -19,15 +19,15 @@ class PaceTests(SynchronousTestCase):
         cluster.start()
         cluster.run(cluster.wait_ready())
         server = cluster.leader().program
-        services, lane = server._service.services, server._own_tables._lane
-        reactor, run = services.runtime.reactor, lane.run
+        services, executor = server._service.services, server._own_tables._executor
+        reactor, run = services.runtime.reactor, executor.run
 
         def slowly(function, *arguments):
             if function == server._own_tables._slice:
                 return deferLater(reactor, slice_seconds, run, function, *arguments)
             return run(function, *arguments)
 
-        lane.run, services.machine.scrub_next, services.machine.scrub.ended = slowly, slices.append, 0
+        executor.run, services.machine.scrub_next, services.machine.scrub.ended = slowly, slices.append, 0
         reading = LoopingCall(lambda: Deferred.fromCoroutine(services.database.read(queries.head)))
         reading.clock = reactor
         for interval in (0.1, 0.01):

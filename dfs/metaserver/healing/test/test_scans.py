@@ -106,7 +106,7 @@ class MissedEventsTests(SynchronousTestCase):
 
 
 class Table:
-    """Chunks on nodes, as the lane reads them, with a count of what was read."""
+    """Chunks on nodes, as the executor reads them, with a count of what was read."""
 
     def __init__(self) -> None:
         self.chunks: dict[Key, ChunkCopies] = {}

@@ -61,7 +61,7 @@ class Compaction:
 Item = Ready | Compaction
 
 
-class Lane:
+class Executor:
     """Writes to the disk: one sync at a time, while the next writes gather.
 
     :ivar syncing: what the present sync covers.
@@ -314,7 +314,7 @@ class Member:
         """What only a process knows."""
         self.sender = Sender(self)
         self.receiver = Receiver(self)
-        self.lane = Lane(self)
+        self.executor = Executor(self)
         self._slow = False
         self._missed = 0
         self.applying: list[tuple[Entry, ...]] = []
@@ -360,7 +360,7 @@ class Member:
         if self.core is None:
             return
         draw = self.group.chance.random
-        self.lane.cut_off(draw())
+        self.executor.cut_off(draw())
         if draw() < 0.3:
             self.saved = self.machine.copy()  # a killed process leaves what it wrote
         self.core, self.dies_before = None, ""
@@ -401,8 +401,8 @@ class Member:
         if self._missed:
             missed, self._missed = self._missed, 0
             core.stalled(missed)
-        lane = self.lane
-        if lane.syncing and not self._slow and clock.now - lane.began > self.plan.config.election_ticks * TICK:
+        executor = self.executor
+        if executor.syncing and not self._slow and clock.now - executor.began > self.plan.config.election_ticks * TICK:
             self._slow = True
             core.disk_slow(True)
         core.tick()
@@ -491,7 +491,7 @@ class Member:
         if ready.soft_state is not None:
             self.group.note(self.name, ready.soft_state.role.value, ready.soft_state.term, ready.soft_state.leader)
         if ready.writes or ready.messages_after:
-            self.lane.submit(ready)
+            self.executor.submit(ready)
         if ready.committed and self.core is core:  # it may have died as its sync began
             self._apply(ready.committed)
         if self.core is core:
@@ -512,7 +512,7 @@ class Member:
             else:
                 self._confirmed.append((read.index, requester, ticket))
         for wanted in ready.entry_reads:
-            self.group.clock.after(self.lane.latency(), self._entries_read, (self.life, wanted))
+            self.group.clock.after(self.executor.latency(), self._entries_read, (self.life, wanted))
         for snapshot in ready.snapshots_wanted:
             self.sender.wanted(snapshot.member)
         for received in ready.snapshot_messages:
@@ -565,7 +565,7 @@ class Member:
             return
         if last:
             core.persisted(last)
-        if self._slow and not self.lane.syncing:
+        if self._slow and not self.executor.syncing:
             self._slow = False
             core.disk_slow(False)
         self.turn()
@@ -632,7 +632,7 @@ class Member:
         feeds = self.plan.config.message_bytes > 100  # an entry a message is slower than the next snapshot
         index = min(self.saved.index - self.store.trailing, core.keep_from(for_late=feeds) - 1, core.applied_index)
         if index > core.state.log.boundary.index:  # the disk may not have begun anew yet
-            self.lane.submit(Compaction(index, core.configuration_at(index)))
+            self.executor.submit(Compaction(index, core.configuration_at(index)))
 
     def installed(self, machine: StateMachine, configuration: bytes) -> None:
         """A snapshot has durably become the state machine: tell the core, and whoever waits for what it covers."""

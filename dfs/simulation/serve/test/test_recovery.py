@@ -523,7 +523,7 @@ class RecoveryTests(ServeCase):
             return calls[-1]
 
         async def hang(*arguments):
-            nas.state.disks[2].lane.run = never
+            nas.state.disks[2].executor.run = never
             await never()
 
         self.patch(restore, "prepare", hang)

@@ -1,4 +1,4 @@
-"""Simulated threads: lanes in order, disk costs as delay, silence after a crash."""
+"""Simulated threads: executors in order, disk costs as delay, silence after a crash."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.runtime.errors import ThreadsStopped
-from dfs.runtime.interfaces import ILane, IThreads
+from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.world.disk import Costs, SimulatedDisk, SimulatedFile
 from dfs.simulation.world.host import World
@@ -31,9 +31,9 @@ class SimulatedThreadsTests(SynchronousTestCase):
         self.events: list[Any] = []
 
     def test_provides_interfaces(self) -> None:
-        """Threads and lanes provide their interfaces."""
+        """Threads and executors provide their interfaces."""
         verifyObject(IThreads, self.threads)
-        verifyObject(ILane, self.threads.lane("log"))
+        verifyObject(ISerialExecutor, self.threads.serial_executor("log"))
 
     def test_nothing_runs_at_once(self) -> None:
         """A call neither runs nor answers before time passes."""
@@ -44,17 +44,17 @@ class SimulatedThreadsTests(SynchronousTestCase):
         self.assertEqual(self.events, [1])
         self.successResultOf(done)
 
-    def test_lane_keeps_order(self) -> None:
-        """Calls of a lane run and answer in the order of asking, one at a time (R63)."""
-        lane = self.threads.lane("log")
+    def test_executor_keeps_order(self) -> None:
+        """Calls of a serial executor run and answer in the order of asking, one at a time (R63)."""
+        executor = self.threads.serial_executor("log")
         answers = []
         for number in range(50):
-            done = lane.run(self.events.append, ("ran", number))
+            done = executor.run(self.events.append, ("ran", number))
             answers.append(done.addCallback(noting(self.events, ("answered", number))))
-        self.assertEqual(lane.depth, 50)
+        self.assertEqual(executor.depth, 50)
         self.world.run(1)
         self.assertEqual(self.events, [(what, number) for number in range(50) for what in ("ran", "answered")])
-        self.assertEqual(lane.depth, 0)
+        self.assertEqual(executor.depth, 0)
         self.assertTrue(all(answer.called for answer in answers))
 
     def test_pool_shuffles_by_seed(self) -> None:
@@ -74,11 +74,11 @@ class SimulatedThreadsTests(SynchronousTestCase):
         self.assertEqual(sorted(order(1)), list(range(20)))
 
     def test_disk_costs_are_delay(self) -> None:
-        """What a call did on the disk delays its answer and the lane's next call."""
+        """What a call did on the disk delays its answer and the executor's next call."""
         self.host.disk.costs = Costs(operation=1.0, sync=0.0)
         self.host.disk.take_cost()
-        lane = self.threads.lane("disk")
-        first, second = lane.run(self.host.disk.exists, "/"), lane.run(self.host.disk.exists, "/")
+        executor = self.threads.serial_executor("disk")
+        first, second = executor.run(self.host.disk.exists, "/"), executor.run(self.host.disk.exists, "/")
         self.world.run(0.99)
         self.assertNoResult(first)
         self.world.run(0.02)
@@ -123,8 +123,8 @@ class SimulatedThreadsTests(SynchronousTestCase):
 
     def test_crash_silences(self) -> None:
         """After a crash of the host nothing is run and nothing is answered."""
-        lane = self.threads.lane("log")
-        calls = [lane.run(self.events.append, number) for number in range(3)]
+        executor = self.threads.serial_executor("log")
+        calls = [executor.run(self.events.append, number) for number in range(3)]
         self.world.run_until(lambda: self.events)
         self.host.crash()
         self.world.run(1)
@@ -156,12 +156,12 @@ class SimulatedThreadsTests(SynchronousTestCase):
 
     def test_stop(self) -> None:
         """Stopping ends what was asked before and refuses what is asked after."""
-        lane = self.threads.lane("log")
-        done = lane.run(self.events.append, 1)
+        executor = self.threads.serial_executor("log")
+        done = executor.run(self.events.append, 1)
         stopped = self.threads.stop()
-        self.failureResultOf(lane.run(int), ThreadsStopped)
+        self.failureResultOf(executor.run(int), ThreadsStopped)
         self.failureResultOf(self.threads.run(int), ThreadsStopped)
-        self.assertRaises(ThreadsStopped, self.threads.lane, "late")
+        self.assertRaises(ThreadsStopped, self.threads.serial_executor, "late")
         self.assertNoResult(stopped)
         self.world.run(1)
         self.successResultOf(done)

@@ -1,4 +1,4 @@
-"""The storage's lane: while one sync runs, the next Readys gather and become one batch.
+"""The storage's executor: while one sync runs, the next Readys gather and become one batch.
 
 Order is everything here: Readys are made durable in their order, and their
 ``messages_after`` leave in their order, each only when it and all before it are
@@ -24,7 +24,7 @@ from dfs.raft.core.types import Ready
 from dfs.raft.messages import Entry
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import LogStorage, Write
-from dfs.runtime.interfaces import ILane
+from dfs.runtime.interfaces import ISerialExecutor
 from dfs.runtime.timeout import when
 
 _log = Logger()
@@ -53,8 +53,8 @@ def merge(readys: Sequence[Ready]) -> Write:
     return Write(hard, reset, cut, tuple(entries), readys[-1].commit_index, configuration)
 
 
-class StorageLane:
-    """See the module.  Used on the reactor thread; everything that it asks of the storage runs on the lane.
+class StorageQueue:
+    """See the module.  Used on the reactor thread; everything that it asks of the storage runs on the executor.
 
     :param durable: called with each Ready, in order, when it is durable.
     :param failed: called once with the Failure that ends the storage.
@@ -65,14 +65,14 @@ class StorageLane:
 
     def __init__(
         self,
-        lane: ILane,
+        executor: ISerialExecutor,
         storage: LogStorage,
         clock: IReactorTime,
         durable: Callable[[Ready], None],
         failed: Callable[[Failure], None],
         full: Callable[[], None],
     ) -> None:
-        self._lane = lane
+        self._executor = executor
         self._storage = storage
         self._clock = clock
         self._durable = durable
@@ -111,7 +111,7 @@ class StorageLane:
         self._begin()
 
     def after_all(self, call: Callable[[], None]) -> None:
-        """Make the call once everything that was submitted is durable; never if the lane stops before."""
+        """Make the call once everything that was submitted is durable; never if the executor stops before."""
         if self._reported == self._submitted and not self.stopped:
             call()
         else:
@@ -119,7 +119,7 @@ class StorageLane:
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Another call to the storage, after what is being written; a failure of it is final too."""
-        return self._lane.run(function, *arguments)
+        return self._executor.run(function, *arguments)
 
     def when_idle(self) -> Deferred[None]:
         """Fires when nothing is being written any more."""
@@ -129,7 +129,7 @@ class StorageLane:
         return waiter
 
     def stop(self) -> None:
-        """Begin no further write; what the lane is doing ends by itself."""
+        """Begin no further write; what the executor is doing ends by itself."""
         self.stopped = True
         self._waiting.clear()
         self._barriers.clear()
@@ -163,7 +163,7 @@ class StorageLane:
 
     def _write(self) -> None:
         self._retry = None
-        done = self._lane.run(self._storage.write, merge(self._writing)).addErrback(self._not_written)
+        done = self._executor.run(self._storage.write, merge(self._writing)).addErrback(self._not_written)
         when(done, self._written, self._failed)
 
     def _written(self, result: object) -> None:

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.codec import encode_entry
 from dfs.raft.core.types import HardState, Outgoing, Ready
 from dfs.raft.messages import Entry, EntryKind, VoteReply
-from dfs.raft.storage.lane import StorageLane, merge
+from dfs.raft.storage.queue import StorageQueue, merge
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import Write
 from dfs.raft.test.shells import outcome
@@ -58,7 +58,7 @@ class MergeTests(SynchronousTestCase):
         self.assertEqual(write, Write(HardState(3)))
 
 
-class FakeLane:
+class FakeExecutor:
     """Runs nothing by itself; ``calls`` wait for the test."""
 
     name = "fake"
@@ -78,17 +78,17 @@ class FakeLane:
 
 class FakeStorage:
     def write(self, write: Write) -> None:
-        raise AssertionError("the fake lane does not run it")
+        raise AssertionError("the fake executor does not run it")
 
 
-class StorageLaneTests(SynchronousTestCase):
+class StorageQueueTests(SynchronousTestCase):
     """Order and batching of the writes."""
 
     def setUp(self) -> None:
-        self.clock, self.lane = Clock(), FakeLane()
+        self.clock, self.executor = Clock(), FakeExecutor()
         self.events: list[Any] = []
-        self.writes = StorageLane(
-            self.lane,  # type: ignore[arg-type]
+        self.writes = StorageQueue(
+            self.executor,  # type: ignore[arg-type]
             FakeStorage(),  # type: ignore[arg-type]
             self.clock,
             lambda found: self.events.append(found.number),
@@ -100,12 +100,12 @@ class StorageLaneTests(SynchronousTestCase):
         """R63: what comes while a sync runs is one batch after it, reported in order."""
         for number in range(1, 5):
             self.writes.submit(ready(number, entries=(entry(number),)))
-        self.assertEqual(len(self.lane.calls), 1)
+        self.assertEqual(len(self.executor.calls), 1)
         self.assertEqual(self.events, [])
-        self.lane.calls[0][1].callback(None)
+        self.executor.calls[0][1].callback(None)
         self.assertEqual(self.events, [1])
-        self.assertEqual([found.index for found in self.lane.calls[1][0][0].entries], [2, 3, 4])
-        self.lane.calls[1][1].callback(None)
+        self.assertEqual([found.index for found in self.executor.calls[1][0][0].entries], [2, 3, 4])
+        self.executor.calls[1][1].callback(None)
         self.assertEqual(self.events, [1, 2, 3, 4])
 
     def test_messages_wait_for_earlier_writes(self) -> None:
@@ -115,7 +115,7 @@ class StorageLaneTests(SynchronousTestCase):
         self.writes.submit(ready(2, messages_after=vote))
         self.writes.after_all(lambda: self.events.append("after"))
         self.assertEqual(self.events, [])
-        self.lane.calls[0][1].callback(None)
+        self.executor.calls[0][1].callback(None)
         self.assertEqual(self.events, [1, 2, "after"])
         self.writes.submit(ready(3, messages_after=vote))
         self.assertEqual(self.events, [1, 2, "after", 3])
@@ -123,22 +123,22 @@ class StorageLaneTests(SynchronousTestCase):
     def test_full_disk_is_tried_again(self) -> None:
         """R32: a full disk keeps the batch, says so, and writes it again a second later."""
         self.writes.submit(ready(1, entries=(entry(1),)))
-        self.lane.calls[0][1].errback(Failure(NoSpace("full")))
+        self.executor.calls[0][1].errback(Failure(NoSpace("full")))
         self.assertEqual(self.events, ["full"])
         self.clock.advance(1.0)
-        self.assertEqual(self.lane.calls[1][0], self.lane.calls[0][0])
+        self.assertEqual(self.executor.calls[1][0], self.executor.calls[0][0])
         self.assertEqual(self.writes.outstanding(), 1.0)
-        self.lane.calls[1][1].callback(None)
+        self.executor.calls[1][1].callback(None)
         self.assertEqual(self.events, ["full", 1])
 
     def test_failure_is_final(self) -> None:
         """R27: any other failure is reported once and nothing is written again."""
         error = OSError("gone")
         self.writes.submit(ready(1, entries=(entry(1),)))
-        self.lane.calls[0][1].errback(Failure(error))
+        self.executor.calls[0][1].errback(Failure(error))
         self.clock.advance(10.0)
         self.assertEqual(self.events, [error])
-        self.assertEqual(len(self.lane.calls), 1)
+        self.assertEqual(len(self.executor.calls), 1)
 
     def test_stop_reports_nothing(self) -> None:
         """R62: after stop a write that ends is not reported, and whoever waits for quiet is told."""
@@ -147,5 +147,5 @@ class StorageLaneTests(SynchronousTestCase):
         self.writes.stop()
         quiet = outcome(self.writes.when_idle())
         self.assertEqual(quiet, [])
-        self.lane.calls[0][1].callback(None)
-        self.assertEqual((self.events, quiet, len(self.lane.calls)), ([], [None], 1))
+        self.executor.calls[0][1].callback(None)
+        self.assertEqual((self.events, quiet, len(self.executor.calls)), ([], [None], 1))
