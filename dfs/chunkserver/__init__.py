@@ -4,7 +4,7 @@ Each room knows those below it::
 
     tap          ``twistd dfs-chunk``: options, and the checks before the start
     server       opens the folder, listens, reports; drains and stops
-    neighbour    what it does for a metadata leader in its own process
+    short_circuit  what it does for a metadata leader in its own process
     service      what the server answers on its port
     reports/     to metadata: heartbeats, inventories, commits
     jobs/        from metadata: copy, verify, delete, trim, restore; rebuild

@@ -195,7 +195,7 @@ class ISharedMemory(Interface):
 
 
 class IMachine(Interface):
-    """What the processes of one machine can share (doc/adr/neighbours.md).  A disk can be adapted to it, or cannot.
+    """What the processes of one machine can share (doc/adr/short-circuit.md).  A disk can be adapted to it, or cannot.
     No call waits for a disk, so all may be made on the reactor thread."""
 
     def share_memory(length: int) -> ISharedMemory:

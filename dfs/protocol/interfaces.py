@@ -228,8 +228,8 @@ class SharedReplica:
     is_spare: bool
 
 
-class INeighbour(Interface):
-    """What a chunk server does for a metadata server in its own process (doc/adr/neighbours.md).  No byte of a file
+class IShortCircuit(Interface):
+    """What a chunk server does for a metadata server in its own process (doc/adr/short-circuit.md).  No byte of a file
     passes here.  The metadata server has checked the client's rights."""
 
     def locate(ref: ChunkRef) -> ReplicaPlace | None:

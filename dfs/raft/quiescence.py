@@ -23,7 +23,7 @@ CHECK_INTERVAL = 1.0
 
 
 @frozen
-class Neighbour:
+class LocalMember:
     """A member, as the others in its process see it.
 
     :ivar followed: tells the leader that it follows, and the term.

@@ -56,7 +56,7 @@ UNBOUNDED = 1 << 20
 """File descriptors where nobody counts them."""
 
 
-Neighbours = dict[tuple[bytes, str], Any]
+LocalServers = dict[tuple[bytes, str], Any]
 
 
 @frozen
@@ -74,9 +74,9 @@ class Runtime:
     :ivar cores: processors of the machine.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
     :ivar neighbours: the Raft members that run in this process, by cluster id and name, each as a
-        :class:`dfs.raft.quiescence.Neighbour`.
+        :class:`dfs.raft.quiescence.LocalMember`.
     :ivar chunk_servers: those that run in this process, by cluster id and name, each as a
-        :class:`dfs.protocol.interfaces.INeighbour`.
+        :class:`dfs.protocol.interfaces.IShortCircuit`.
     """
 
     reactor: Any
@@ -89,5 +89,5 @@ class Runtime:
     seals_loopback: bool = False
     cores: int = 2
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
-    neighbours: Neighbours = Factory(dict)
+    neighbours: LocalServers = Factory(dict)
     chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)

@@ -13,7 +13,7 @@ from attrs import evolve
 from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.capacity import memory_share
 from dfs.runtime.errors import SettingError
-from dfs.runtime.interfaces import UNBOUNDED, Neighbours, Runtime
+from dfs.runtime.interfaces import UNBOUNDED, LocalServers, Runtime
 from dfs.runtime.names import Names
 from dfs.runtime.options import one_of
 from dfs.runtime.settings import Setting, resolve
@@ -27,7 +27,7 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 
 # Of this process:
 _BUDGET = Budget(memory_share(CODING_MEMORY, 8))
-_NEIGHBOURS: Neighbours = {}
+_LOCAL_SERVERS: LocalServers = {}
 _CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 
 
@@ -49,7 +49,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
         budget=_BUDGET,
-        neighbours=_NEIGHBOURS,
+        neighbours=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,
     )
 

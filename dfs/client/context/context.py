@@ -98,7 +98,7 @@ class Context:
     """``patience``: seconds without any progress after which an operation gives up.
     ``idle_timeout``: seconds without progress after which one transfer is given up and another replica tried.
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
-    ``local_files``, ``shared_memory``: the short ways to the chunk servers on this machine.
+    ``local_files``, ``shared_memory``: the short circuits to the chunk servers on this machine.
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
     ``shunned``: by chunk server, until when its shards are asked for last.
     ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.

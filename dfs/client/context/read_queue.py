@@ -1,4 +1,4 @@
-"""Reads whole copies and shards of short files from one disk of this machine (doc/adr/neighbours.md).
+"""Reads whole copies and shards of short files from one disk of this machine (doc/adr/short-circuit.md).
 
 A cached read takes less time than the way to a thread and back.  So the reads of one turn of the reactor share a job,
 its timeout, and the opening of a segment.  A lone read waits for nobody.

@@ -1,4 +1,4 @@
-"""The one memory from which the chunk servers of its machine store a client's uploads (doc/adr/neighbours.md).
+"""The one memory from which the chunk servers of its machine store a client's uploads (doc/adr/short-circuit.md).
 
 Each chunk has a slot in it while it is under way.  New pages cost as much as a copy, so the memory is kept until the
 client is idle.  After a put that did not succeed, a disk may still be written from its slot.  So that memory gives out

@@ -117,7 +117,7 @@ class ChunkUploader:
         self._servers = KnownServers(context)
         self._trying: dict[int, RetryBudget] = {}  # by chunk, for those that are on their way
         if context.shared_memory is not None and granted.placements:
-            context.shared_memory.is_offered = granted.is_beside
+            context.shared_memory.is_offered = granted.may_short_circuit
 
     def memory_for(self, body: ChunkBody) -> int:
         """The bytes that a chunk holds while it is stored.  One that is coded is held whole, with its parity."""

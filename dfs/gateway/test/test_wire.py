@@ -59,7 +59,7 @@ class RequestTests(SynchronousTestCase):
     @example([b"GET / HTTP/1.1\r\nA: b\r\n\r\n"])
     @example([b"PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: " + b"1" * 30 + b"\r\n\r\n"])
     def test_agrees_with_h11(self, pieces):
-        """Head, body, the bytes behind it and every refusal are the same with the short way and without it."""
+        """Head, body, the bytes behind it and every refusal are the same with the short circuit and without it."""
         ours, patch = parsed(pieces), self.patch(wire, "plain_head", lambda _: None)
         try:
             self.assertEqual(ours, parsed(pieces))

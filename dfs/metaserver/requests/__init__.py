@@ -6,7 +6,7 @@
     handlers.py         finds that method by its signature
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     reserved.py         the same for files with reserved ids, which take one log entry
-    neighbours.py       the short ways to chunk servers in this process, for clients on this machine
+    short_circuit.py    the short circuits to chunk servers in this process, for clients on this machine
     full_disks.py       what they are told when the disks are full; space_use.py: what holds the space
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry

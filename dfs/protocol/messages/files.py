@@ -19,8 +19,8 @@ from dfs.protocol.limits import (
     MAX_PAGE,
     MAX_PATH,
     MAX_PLACEMENTS,
-    NEIGHBOUR_LEVEL,
     SHARED_LEVEL,
+    SHORT_CIRCUIT_LEVEL,
     Token,
 )
 from dfs.protocol.redundancy import Scheme
@@ -125,8 +125,8 @@ class Placement:
 
 @record
 class UploadGranted:
-    """The upload is the caller's while it renews the lease in time.  ``is_beside``: the writer is on the leader's
-    machine, and the targets are in the leader's process.  So it may try dfs.protocol.messages.shared."""
+    """The upload is the caller's while it renews the lease in time.  ``may_short_circuit``: the writer is on the
+    leader's machine, and the targets are in the leader's process.  So it may try dfs.protocol.messages.shared."""
 
     file_id: FileId
     epoch: U64
@@ -136,7 +136,7 @@ class UploadGranted:
     size: U64 | None
     degraded: bool
     placements: Annotated[tuple[Placement, ...], AtMost(MAX_PLACEMENTS)]
-    is_beside: Annotated[bool, Since(SHARED_LEVEL)] = False
+    may_short_circuit: Annotated[bool, Since(SHARED_LEVEL)] = False
 
 
 @record
@@ -331,7 +331,7 @@ class ChunkInfo:
     grant: Readable = None
     stripe: Annotated[Stripe | None, Since(5)] = None
     fast_hashes: FastHashes = ()
-    places: Annotated[tuple[ReplicaPlace, ...], AtMost(MAX_REPLICATION), Since(NEIGHBOUR_LEVEL)] = ()
+    places: Annotated[tuple[ReplicaPlace, ...], AtMost(MAX_REPLICATION), Since(SHORT_CIRCUIT_LEVEL)] = ()
 
     @property
     def fast_hash(self) -> bytes | None:

@@ -1,4 +1,4 @@
-"""Requests by which a writer beside the chunk servers stores from shared memory (doc/adr/neighbours.md).
+"""Requests by which a writer beside the chunk servers stores from shared memory (doc/adr/short-circuit.md).
 
 Only addresses and checksums travel.  Unless the answer says that all is stored, a disk may still be written from the
 memory, so the writer must never change it again.

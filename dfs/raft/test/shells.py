@@ -26,7 +26,7 @@ from dfs.raft.interfaces import (
 )
 from dfs.raft.membership import Change, Configuration
 from dfs.raft.node import RaftNode
-from dfs.runtime.interfaces import Neighbours
+from dfs.runtime.interfaces import LocalServers
 from dfs.simulation.world.host import SimulatedHost, World
 
 _MARK = struct.Struct(">QQ")
@@ -189,7 +189,7 @@ class Cluster:
         self.reached: dict[str, dict[str, str]] = {}
         self.joined: dict[str, str] = {}
         self.sent: list[tuple[str, str, bytes]] = []
-        self.neighbours: Neighbours = {}
+        self.neighbours: LocalServers = {}
         self.drop_share = 0.0
         self.latency = 0.0005
         self._chance = self.world.random("wire")

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.quiescence import CHECK_INTERVAL, QUIESCE_AFTER
 from dfs.raft.test.shells import Cluster, node_of, outcome
-from dfs.raft.test.test_node_neighbours import led_by_a
+from dfs.raft.test.test_node_local_members import led_by_a
 
 
 def idle(together: str) -> Cluster:

@@ -33,7 +33,7 @@
     coded_uploads.py writers that code their chunks themselves (S68)
     coded_batches.py the same for files in memory, which share streams and log entries (S68)
     fast_hashes.py   the hashes by which readers check data shards (S60)
-    neighbours.py    a client beside the disks uses shared memory and their files (S83)
+    short_circuit.py  a client beside the disks uses shared memory and their files (S83)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -63,13 +63,13 @@ from dfs.simulation.scenarios import (
     metadata,
     mirrors,
     moves,
-    neighbours,
     networks,
     obstacles,
     rebuilding,
     replicas,
     restoring,
     scrubbing,
+    short_circuit,
     small_files,
     upgrades,
 )
@@ -107,7 +107,7 @@ ALL: tuple[Scenario, ...] = (
     *coded_uploads.SCENARIOS,
     *coded_batches.SCENARIOS,
     *fast_hashes.SCENARIOS,
-    *neighbours.SCENARIOS,
+    *short_circuit.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

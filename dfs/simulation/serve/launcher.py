@@ -15,7 +15,7 @@ from dfs.metaserver.options import parse_peers
 from dfs.metaserver.server import MetaServer
 from dfs.raft.config import NodeConfig
 from dfs.runtime.address import parse_address
-from dfs.runtime.interfaces import Neighbours, Runtime
+from dfs.runtime.interfaces import LocalServers, Runtime
 from dfs.serve.launching import Start
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.serve.drives import ROOT, SimulatedSystem
@@ -61,7 +61,7 @@ class SimulatedLauncher:
         self.on_new_host: Callable[[], None] = lambda: None
         self._machine, self._system = machine, system
         self._key, self._count = b"", 0
-        self._neighbours: Neighbours = {}  # the members of a machine see each other, as those of one process do
+        self._neighbours: LocalServers = {}  # the members of a machine see each other, as those of one process do
 
     def put(self, key: bytes) -> None:
         self._key = key
@@ -121,7 +121,7 @@ class SimulatedLauncher:
 
 
 def _member(
-    kind: type[MetaConfig], neighbours: Neighbours, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
+    kind: type[MetaConfig], neighbours: LocalServers, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
     key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None],
 ) -> Program:  # fmt: skip
     config = kind(

@@ -1,4 +1,4 @@
-"""Many small files in one entry: each part alone, the whole once, and by the short way as by the general rules."""
+"""Many small files in one entry: each part alone, the whole once, and by the short circuit as by the general rules."""
 
 from __future__ import annotations
 
@@ -302,10 +302,10 @@ class History:
 
 
 class OrdinaryTests(SynchronousTestCase):
-    """Histories lived twice: with the short way and without."""
+    """Histories lived twice: with the short circuit and without."""
 
     def test_equal(self) -> None:
-        """Whatever happened before, the short way answers and records the same as the general rules, and tells the
+        """Whatever happened before, the short circuit answers and records the same as the general rules, and tells the
         store nothing false (R34, S38)."""
         taken: list[bool] = []
         add = batches.add_ordinary

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client, use_disk_keys
 from dfs.client.context import local_files, shared_memory
-from dfs.metaserver.requests.neighbours import DISK_TIMEOUT
+from dfs.metaserver.requests.short_circuit import DISK_TIMEOUT
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, PING_INTERVAL
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coded_uploads import delete_all, forms

@@ -1,4 +1,4 @@
-"""The short ways for a client on this machine, if the chunk servers run in this process (doc/adr/neighbours.md).
+"""The short circuits for a client on this machine, if the chunk servers run in this process (doc/adr/short-circuit.md).
 
 A reader is told where the bytes of a file lie.  A writer has left its bytes in shared memory, and the leader does its
 part: it asks each chunk server to store them, and commits the files.  Only addresses and checksums pass here.
@@ -22,7 +22,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.interfaces import INeighbour, PeerInfo, SharedReplica
+from dfs.protocol.interfaces import IShortCircuit, PeerInfo, SharedReplica
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.redundancy import Scheme, ShardLabel
 from dfs.protocol.values import PIECE, ChunkRef, Description, FileId, Label, NodeState, Target, label_name
@@ -38,7 +38,7 @@ NOT_STORED = m.CommitOutcomes((m.CommitOutcome.STALE,))
 Chunk = tuple[ChunkRef, m.SharedChunk, Description]
 
 
-class NeighbourRequests:
+class ShortCircuitRequests:
     """
     Handles the shortcuts for local clients: the places of replicas, and puts from shared memory.
 
@@ -51,13 +51,15 @@ class NeighbourRequests:
         self._services, self._leading, self._reserved = services, leading, reserved
 
     def offer(self, request: object, answer: object) -> object:
-        """The answer for a client on this machine that knows the short ways."""
+        """The answer for a client on this machine that knows the short circuits."""
         if self._servers and isinstance(answer, m.FilesOpened):
             return m.FilesOpened(tuple(map(self._located, answer.files)))
         if isinstance(request, m.ReserveUploads) and isinstance(answer, m.UploadsGranted):
-            return evolve(answer, is_beside=answer.scheme == request.scheme and self._are_here(answer.targets))
+            return evolve(answer, may_short_circuit=answer.scheme == request.scheme and self._are_here(answer.targets))
         if isinstance(answer, m.UploadGranted):
-            return evolve(answer, is_beside=self._are_here([to for each in answer.placements for to in each.targets]))
+            return evolve(
+                answer, may_short_circuit=self._are_here([to for each in answer.placements for to in each.targets])
+            )
         return answer
 
     def _are_here(self, targets: Sequence[Target]) -> bool:
@@ -80,7 +82,7 @@ class NeighbourRequests:
 
     def _place(self, ref: ChunkRef, replicas: Sequence[m.Replica]) -> m.ReplicaPlace | None:
         for replica in replicas:
-            server: INeighbour | None = self._servers.get((self._cluster, replica.node))
+            server: IShortCircuit | None = self._servers.get((self._cluster, replica.node))
             if server is not None and replica.state is NodeState.ALIVE and (place := server.locate(ref)):
                 return place
         return None
@@ -140,7 +142,9 @@ class NeighbourRequests:
         self, memory: str, targets: Sequence[Target], scheme: Scheme | None, chunks: Sequence[Chunk], is_batch: bool
     ) -> tuple[Sequence[m.ChunkCommit], Sequence[m.CodedCommit]]:
         """The commits of the chunks, as copies or as shards.  There are none unless all is durable in time."""
-        servers: list[INeighbour] = [found for to in targets if (found := self._servers.get((self._cluster, to.name)))]
+        servers: list[IShortCircuit] = [
+            found for to in targets if (found := self._servers.get((self._cluster, to.name)))
+        ]
         if len(servers) < len(targets) or (scheme and scheme.pieces != len(targets)):
             return (), ()
         by_server = zip(*[_replicas(*chunk, scheme, len(targets)) for chunk in chunks], strict=True)

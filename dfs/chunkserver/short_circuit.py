@@ -1,4 +1,4 @@
-"""What this server does for the metadata leader in its own process (doc/adr/neighbours.md).
+"""What this server does for the metadata leader in its own process (doc/adr/short-circuit.md).
 
 The disk is written straight from the writer's memory, after the checksums were compared there.  The writer changes that
 memory again only once it has heard that all is stored.
@@ -21,7 +21,7 @@ from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IMachine
 from dfs.protocol.errors import BadRequest, Busy, DFSError
-from dfs.protocol.interfaces import INeighbour, SharedReplica
+from dfs.protocol.interfaces import IShortCircuit, SharedReplica
 from dfs.protocol.limits import MAX_PATH
 from dfs.protocol.messages import ReplicaPlace, SealedKey
 from dfs.protocol.redundancy import chunk_of
@@ -52,8 +52,8 @@ class SharedPut:
         return (file_id, chunk_of(index)) in [(each.ref.file_id, chunk_of(each.ref.index)) for each in self.replicas]
 
 
-@implementer(INeighbour)
-class Neighbour:
+@implementer(IShortCircuit)
+class ShortCircuit:
     """
     Lets a metadata leader in this process locate replicas, and store files from shared memory.
 

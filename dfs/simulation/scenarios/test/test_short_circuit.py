@@ -5,12 +5,12 @@ import weakref
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 
-from dfs.chunkserver.neighbour import KEEP_MAPPED
+from dfs.chunkserver.short_circuit import KEEP_MAPPED
 from dfs.client.small import transfer
 from dfs.client.upload import shared
 from dfs.protocol.errors import FileExists
 from dfs.protocol.messages import StoreFiles
-from dfs.simulation.scenarios import neighbours
+from dfs.simulation.scenarios import short_circuit
 from dfs.simulation.scenarios.coded_batches import MEDIUM, put_all, warmed
 from dfs.simulation.scenarios.coded_uploads import delete_all
 from dfs.simulation.scenarios.coding import findings
@@ -18,7 +18,7 @@ from dfs.simulation.scenarios.scenario import Scenario, run_scenario
 from dfs.simulation.scenarios.test.case import SEED, ScenarioCase
 
 
-class NeighbourScenarios(ScenarioCase):
+class ShortCircuitScenarios(ScenarioCase):
     def test_disk_key(self):
         """The same on encrypted disks (S83)."""
         self.play("S83", "files of every length take the short ways", encrypted=True)
@@ -51,7 +51,7 @@ class NeighbourScenarios(ScenarioCase):
             return sha256, made
 
         self.patch(shared, "code", then_spoil)
-        self.run_script(neighbours.beside)
+        self.run_script(short_circuit.beside)
         self.assertEqual(len(spoilt), 1)
 
     def test_small_file_changes_after_its_hash(self):
@@ -95,7 +95,7 @@ class NeighbourScenarios(ScenarioCase):
         self.run_script(script)
 
     def run_script(self, script):
-        self.assertEqual(run_scenario(Scenario("S83", "", script, neighbours.BESIDE), SEED).violations, ())
+        self.assertEqual(run_scenario(Scenario("S83", "", script, short_circuit.BESIDE), SEED).violations, ())
 
     def test_asked_again(self):
         """A request whose answer was lost gets its first answer, even if the memory cannot be read any more (S26)."""
