@@ -26,7 +26,7 @@ from twisted.trial.unittest import SkipTest
 
 from bench.lab.disks import LoopDisk
 from bench.lab.network import NotPermitted
-from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
+from dfs.disk.watermarks import LOG_SEGMENT, MIB, watermarks_of
 from dfs.kv.engines import is_installed
 from dfs.test.functional.served import ServeCase, Served
 
@@ -238,7 +238,7 @@ class FullDisksCase(ServeCase):
 
     def is_empty(self, *flags: str) -> bool:
         for disk in self.loops:
-            member, reserve = disk.path / "metadata", marks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
+            member, reserve = disk.path / "metadata", watermarks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
             is_member_large = member.exists() and taken(member) > reserve + EMPTY_TABLES
             if is_member_large or taken(disk.path / "chunks", *flags) > EMPTY_CHUNKS:
                 return False

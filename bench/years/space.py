@@ -27,8 +27,8 @@ from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.test.fakes import ENDED, fake_runtime, result_of, store_on
 from dfs.chunkserver.test.packed import ref, small
 from dfs.chunkserver.upkeep.compaction import Compactor
-from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.errors import DFSError
 
 FULL = 0.85  # of the space that uploads may take
@@ -44,7 +44,7 @@ class Churn:
 
     def __init__(self, root: Path, piece: int) -> None:
         disk = RealDisk()
-        rules = WriteRules(segments=True, segment_size=marks_of(disk.space(str(root.parent)).total).step)
+        rules = WriteRules(segments=True, segment_size=watermarks_of(disk.space(str(root.parent)).total).step)
         self._clock = Clock()
         runtime = fake_runtime(self._clock)
         self.store = store_on(runtime, disk, str(root), "chunk-1", rules)

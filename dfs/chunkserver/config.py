@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from dfs.disk.keys import DiskKeys
-from dfs.disk.marks import MarksOf, marks_of
+from dfs.disk.watermarks import WatermarksOf, watermarks_of
 from dfs.protocol.interfaces import SPOKEN
 from dfs.runtime import options
 from dfs.runtime.settings import from_setting, settings_of
@@ -36,7 +36,7 @@ class ChunkServerConfig:
     rack: str = ""
     durable: bool = from_setting(options.DURABILITY, true_for="sync")
     copies: int = from_setting(options.REPAIR_STREAMS)
-    marks: MarksOf = marks_of
+    marks: WatermarksOf = watermarks_of
     scrub_period: float = from_setting(options.SCRUB_PERIOD)
     quarantine: float = from_setting(options.QUARANTINE)
     segments: bool = from_setting(options.SEGMENTS, true_for="on")

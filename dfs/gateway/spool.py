@@ -5,7 +5,7 @@ this process has, so the plain bytes reach no disk, whether the cluster's disks 
 CRC, because the client's checksums were compared before the bytes went to the disk.
 
 The disks are shared with chunk servers and metadata members.  So the files stay above the mark for uploads
-(:mod:`dfs.disk.marks`).  Each write asks the file system, because other processes write there too.
+(:mod:`dfs.disk.watermarks`).  Each write asks the file system, because other processes write there too.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from twisted.logger import Logger
 
 from dfs.client.errors import LocalFileError
 from dfs.client.upload.sources import READ
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.errors import Busy
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
@@ -62,7 +62,7 @@ class _Folder:
 def _require_room(place: str | int, count: int) -> None:
     """Raise OSError unless the disk of this path or descriptor takes ``count`` more bytes of uploads.  Blocks."""
     space = os.statvfs(place)
-    mark = marks_of(space.f_blocks * space.f_frsize).uploads
+    mark = watermarks_of(space.f_blocks * space.f_frsize).uploads
     if space.f_bavail * space.f_frsize < mark + count:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

@@ -56,8 +56,8 @@ from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk
-from dfs.disk.marks import LOG_MARK, marks_of
 from dfs.disk.preallocation import preallocate, take_back
+from dfs.disk.watermarks import LOG_WATERMARK, watermarks_of
 from dfs.kv import binding, page_check
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
@@ -138,7 +138,7 @@ class BerkeleyStore:
             _log.warn("this build of Berkeley DB does not let us check its pages, so a zeroed page can make it hang")
         with self._failing():
             disk.make_folders(folder)
-            step = marks_of(disk.space(folder).total).step
+            step = watermarks_of(disk.space(folder).total).step
             self._most_logged, self._log_length = step // 2, min(LOG_FILE, step)
             self._hide_empty_logs()
             self._tables_allocated = self._preallocate(TABLES, 0)
@@ -250,8 +250,8 @@ class BerkeleyStore:
         full disk has no room for the page that it evicts."""
         is_damage = isinstance(error, bdb.DBRunRecoveryError | bdb.DBPageNotFoundError)
         with suppress(DiskError):
-            if is_damage and self.reserved < LOG_MARK:
-                is_damage = self._disk.space(self._folder).writable >= LOG_MARK
+            if is_damage and self.reserved < LOG_WATERMARK:
+                is_damage = self._disk.space(self._folder).writable >= LOG_WATERMARK
         return StoreCorrupt(f"{TABLES}: {RUINED} ({error})") if is_damage else error
 
     def apply(self, batch: Batch) -> None:
@@ -350,7 +350,7 @@ class BerkeleyStore:
 
     def _count_reserve(self, offset: int) -> None:
         """Tables without any reserve still take the few entries of an election, which change pages in place."""
-        self.reserved = max(0, min(self._log_lasts - offset, LOG_MARK + max(0, self._tables_last - offset)))
+        self.reserved = max(0, min(self._log_lasts - offset, LOG_WATERMARK + max(0, self._tables_last - offset)))
 
     def _log_end(self) -> tuple[int, int]:
         """The number of a file, and an offset in it."""
@@ -475,7 +475,7 @@ def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
     try:
         yield
     except (bdb.DBRunRecoveryError, bdb.DBPageNotFoundError) as error:
-        if disk.space(folder).writable < LOG_MARK:
+        if disk.space(folder).writable < LOG_WATERMARK:
             raise DiskFull(folder, "the disk is too full to open the tables", ENOSPC) from error
         raise StoreCorrupt(f"{folder}: {RUINED} ({error})") from error
 

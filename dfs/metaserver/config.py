@@ -8,7 +8,7 @@ from typing import Any
 from attrs import field, frozen
 
 from dfs.disk.interfaces import IDisk
-from dfs.disk.marks import MarksOf, marks_of
+from dfs.disk.watermarks import WatermarksOf, watermarks_of
 from dfs.kv.engines import CACHE
 from dfs.kv.folder import IStoreFolder, StoreFolder
 from dfs.protocol.interfaces import SPOKEN
@@ -92,7 +92,7 @@ class MetaConfig:
     trailing_entries: int | None = None
     sync_interval: float = 10.0
     segment_length: int = 0  # bytes of one segment of the log; 0: Raft's own default
-    marks: MarksOf = marks_of
+    marks: WatermarksOf = watermarks_of
     append_length: int = 256 << 10  # these two: of Raft's messages, see NodeConfig
     append_window: int = 8
     versions: tuple[int, int] = SPOKEN

@@ -10,8 +10,8 @@ from twisted.logger import Logger
 from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import warn_of_file_system
 from dfs.disk.interfaces import IDisk
-from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
+from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.startup import check_folder
 from dfs.protocol.connecting.floor import check_upgrade
@@ -129,7 +129,7 @@ class Options(DaemonOptions):
         if self["read-only"]:
             if self.parent is not None:  # by hand it would be given a real member's folder, which it changes
                 raise SettingError("--read-only is for `dfs serve` only; use `dfs serve --read-only DISK...`")
-            least = marks_of(0)  # so that it holds no large reserve in the temporary folder
+            least = watermarks_of(0)  # so that it holds no large reserve in the temporary folder
             config = evolve(config, is_read_only=True, scrub_period=0.0, marks=lambda total, tables: least)
         return evolve(config, heartbeat_interval=times.heartbeat, suspect_after=times.suspect)
 

@@ -17,8 +17,8 @@ from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
-from dfs.disk.marks import LOG_MARK
 from dfs.disk.small_files import read_file
+from dfs.disk.watermarks import LOG_WATERMARK
 from dfs.metaserver.damaged_tables import was_damaged
 from dfs.metaserver.lineage_file import has_log_or_tables
 from dfs.protocol.errors import DFSError, Forbidden
@@ -80,7 +80,7 @@ class FolderContents:
     @property
     def is_full(self) -> bool:
         """Whether too little is free for a member to start."""
-        return self.space is not None and self.space.writable < LOG_MARK
+        return self.space is not None and self.space.writable < LOG_WATERMARK
 
     @property
     def file_system(self) -> FileSystem:

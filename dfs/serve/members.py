@@ -18,7 +18,7 @@ from collections.abc import Callable, Collection, Container, Mapping
 from attrs import frozen
 
 from dfs.client.health.words import in_order
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.runtime.local_cluster import disk_of
 
 VOTERS = 3

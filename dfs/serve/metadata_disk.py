@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from attrs import evolve
 
 from dfs.client.health.room import tables_length
-from dfs.disk.marks import Fullness, marks_of
+from dfs.disk.watermarks import Fullness, watermarks_of
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
@@ -81,7 +81,7 @@ class MetadataDisks:
         for name, disk in self._own().items():
             if name in found or self._may_add(name, disk):
                 space = disk.contents.space if disk.contents else None
-                fullness = marks_of(space.total).fullness(space.writable) if space else Fullness.ROOMY
+                fullness = watermarks_of(space.total).fullness(space.writable) if space else Fullness.ROOMY
                 found[name] = evolve(here, is_alive=disk.is_present and not disk.problem, fullness=fullness)
         return found
 
@@ -102,7 +102,7 @@ class MetadataDisks:
         tables = tables_length(files, pieces)
         for disk in self._own().values():
             space = disk.contents.space if disk.contents and not disk.contents.has_metadata else None
-            if space and space.writable < (needed := tables + marks_of(space.total, tables).uploads):
+            if space and space.writable < (needed := tables + watermarks_of(space.total, tables).uploads):
                 self.too_small[disk.path] = f"gets no metadata, because that needs {format_size(needed)} free there"
                 if disk.path not in former:
                     self._log(f"{disk.path} {self.too_small[disk.path]}")

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import Marks, MarksOf
+from dfs.disk.watermarks import Watermarks, WatermarksOf
 
 MAX_ABANDONED = 1024
 """Further ones stay until the next start."""
@@ -33,8 +33,8 @@ class Room:
     :ivar has_refused: a write did not fit.  Whoever tells the leader resets it.
     """
 
-    def __init__(self, disk: IDisk, folder: str, marks_of: MarksOf) -> None:
-        self._disk, self._folder, self._marks_of = disk, folder, marks_of
+    def __init__(self, disk: IDisk, folder: str, watermarks_of: WatermarksOf) -> None:
+        self._disk, self._folder, self._watermarks_of = disk, folder, watermarks_of
         self.tables = 0
         self.writers: set[Writer] = set()
         self.abandoned = deque[str](maxlen=MAX_ABANDONED)
@@ -42,8 +42,8 @@ class Room:
         self.has_refused = False
 
     @property
-    def marks(self) -> Marks:
-        return self._marks_of(0 if self.space is None else self.space.total, self.tables)
+    def marks(self) -> Watermarks:
+        return self._watermarks_of(0 if self.space is None else self.space.total, self.tables)
 
     def measure(self) -> Space:
         """Measure the disk's space.  Blocks.  Raises DiskError."""

@@ -28,8 +28,8 @@ from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
-from dfs.disk.marks import MarksOf, marks_of
 from dfs.disk.sparse import write_sparse
+from dfs.disk.watermarks import WatermarksOf, watermarks_of
 from dfs.protocol.blocks import first_unsound, piece_crc
 from dfs.protocol.digests import new_digest
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
@@ -49,7 +49,7 @@ class WriteRules:
     (DFS_SEGMENTS); those that are packed already are served either way.  ``segment_size``: bytes at which a segment is
     full."""
 
-    marks: MarksOf = marks_of
+    marks: WatermarksOf = watermarks_of
     durable: bool = True
     segments: bool = False
     segment_size: int = 64 << 20

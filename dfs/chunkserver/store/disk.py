@@ -26,8 +26,8 @@ from dfs.chunkserver.files.room import Room
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import MarksOf
 from dfs.disk.probe import RESTING, SOUND, Condition, DiskState, DiskWatch, describe
+from dfs.disk.watermarks import WatermarksOf
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
 
@@ -49,7 +49,7 @@ class StoreDisk:
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
-    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, marks: MarksOf) -> None:
+    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, marks: WatermarksOf) -> None:
         self.files, self.layout, self.node = files, layout, node
         self.watch: DiskWatch | None = None
         self._failed_sync = self._read_only = ""

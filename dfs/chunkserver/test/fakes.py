@@ -22,7 +22,7 @@ from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.keys import DiskKeys
-from dfs.disk.marks import Marks
+from dfs.disk.watermarks import Watermarks
 from dfs.erasing.proofs import Cause, Order
 from dfs.protocol.interfaces import Block
 from dfs.protocol.lineage import Lineage
@@ -37,8 +37,8 @@ ENDED = Order(Cause.FILE_ENDED, Lineage())
 
 
 def keeping(length):
-    """Marks by which all writes leave just so much free, for disks that are too small for the real ones."""
-    return lambda total, tables: Marks(length, length, length, length, length, length, length // 4, 64 << 20)
+    """Watermarks by which all writes leave just so much free, for disks that are too small for the real ones."""
+    return lambda total, tables: Watermarks(length, length, length, length, length, length, length // 4, 64 << 20)
 
 
 RULES = WriteRules(marks=keeping(0))

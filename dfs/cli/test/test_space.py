@@ -12,7 +12,7 @@ from dfs.client.many import Pair
 from dfs.client.upload import begin
 from dfs.client.upload.sources import FileBody
 from dfs.client.versions import Versions
-from dfs.disk.marks import MIB, marks_of
+from dfs.disk.watermarks import MIB, watermarks_of
 from dfs.metaserver.requests import space_use
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import CheckRoom, Done, Fork, Remedy
@@ -118,7 +118,7 @@ class SpaceTests(test_history.HistoryCase):
         self.dfs("rm q/old")
         self.wait(5)
         for node in list(self.cluster.chunks.values())[1:]:
-            node.host.disk.fill(marks_of(node.host.disk.capacity).uploads - MIB)
+            node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads - MIB)
         self.wait(2)
         self.put("q/new", b"y")
         self.assertEqual(self.space().trash, 0)
@@ -151,7 +151,7 @@ class SpaceTests(test_history.HistoryCase):
         self.put("p/a", b"x" * (2 * MIB))
         self.put("p/a", b"y")
         for node in self.cluster.chunks.values():
-            node.host.disk.capacity = marks_of(64 * MIB).uploads
+            node.host.disk.capacity = watermarks_of(64 * MIB).uploads
         self.wait(10)
         error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
         self.assertIn("the disks are full (trash 2.0 MiB, files ", error.message)
@@ -173,7 +173,7 @@ class SpaceTests(test_history.HistoryCase):
     def leave(self, room):
         """Uploads may take so much more of each disk."""
         for node in self.cluster.chunks.values():
-            node.host.disk.fill(marks_of(node.host.disk.capacity).uploads + room)
+            node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads + room)
         self.wait(5)
 
     def test_other_programs(self):

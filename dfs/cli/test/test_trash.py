@@ -6,7 +6,7 @@ from attrs import evolve
 
 from dfs.cli.test import test_history
 from dfs.client import undo
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.background import housekeeping
 from dfs.metaserver.leader import trash
 from dfs.protocol.messages import ProblemKind, TrashCause
@@ -62,7 +62,7 @@ class RoomTests(TrashCase):
     def test_tables_without_room(self):
         """Deleting costs the trash nothing.  A new file ends the oldest deleted one, which is a problem."""
         disk = self.cluster.leader().host.disk
-        disk.fill(marks_of(disk.capacity).member // 6)
+        disk.fill(watermarks_of(disk.capacity).member // 6)
         self.wait(8)
         self.dfs("rm q/d")
         self.dfs("rm -r p")

@@ -17,7 +17,7 @@ from dfs.client.progress import Meter
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload.sources import from_iterator
 from dfs.client.upload.upload import upload_stream
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.protocol import messages as m
 from dfs.protocol.backup_file import BLOCK, BackupHead, seal_block
 from dfs.protocol.errors import ClusterFull, InternalError, Unavailable

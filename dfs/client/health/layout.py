@@ -14,8 +14,8 @@ from functools import cached_property
 from attrs import evolve, frozen
 
 from dfs.client.health.words import in_order, listed
-from dfs.disk.marks import Fullness
 from dfs.disk.probe import DiskState
+from dfs.disk.watermarks import Fullness
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import POD

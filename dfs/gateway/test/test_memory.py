@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.gateway.http import LOOK, STALLED
 from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
 from dfs.gateway.spool import HANGS_AFTER, LEFT_FREE, MIN_ROOM, RETRY_AFTER
@@ -186,7 +186,7 @@ class SpoolTests(MemoryCase):
     def set_room(self, room):
         """Let the spool's disk have 1 TiB, of which so many bytes are free above the mark for uploads."""
         total = 1 << 40
-        space = SimpleNamespace(f_frsize=1, f_blocks=total, f_bavail=marks_of(total).uploads + room)
+        space = SimpleNamespace(f_frsize=1, f_blocks=total, f_bavail=watermarks_of(total).uploads + room)
         self.patch(os, "statvfs", lambda folder: space)
 
     def assert_fails_cleanly(self, socket):

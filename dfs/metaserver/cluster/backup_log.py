@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from dfs.disk.marks import MIB
+from dfs.disk.watermarks import MIB
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.tables import backups

@@ -17,8 +17,8 @@ from hashlib import shake_128
 
 from dfs.disk.errors import DiskFull, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile, Space
-from dfs.disk.marks import LOG_MARK, MIB, Marks
 from dfs.disk.preallocation import release
+from dfs.disk.watermarks import LOG_WATERMARK, MIB, Watermarks
 
 NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
@@ -31,7 +31,7 @@ WRITTEN_AT_ONCE = 4 * MIB
 """Requests wait while the ballast is written, so it grows by only so much at each look."""
 
 
-def wanted(marks: Marks, held: int, space: Space, before: int) -> int:
+def wanted(marks: Watermarks, held: int, space: Space, before: int) -> int:
     """How long the ballast should be now.  Pure.
 
     :param held: its length.
@@ -74,5 +74,5 @@ def before_start(disk: IDisk, folder: str) -> None:
     """The tables need space to open, so on a full disk the ballast is given back first.  Raises DiskError."""
     if disk.exists(f"{folder}/{FORMER_NAME}"):
         disk.unlink(f"{folder}/{FORMER_NAME}")
-    if held(disk, folder) and disk.space(folder).writable < LOG_MARK:
+    if held(disk, folder) and disk.space(folder).writable < LOG_WATERMARK:
         resize(disk, folder, 0)

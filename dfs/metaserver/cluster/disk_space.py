@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, LONGEST_BACKLOG, MIB, Marks, MarksOf
+from dfs.disk.watermarks import LAST_PART, LOG_SEGMENT, LOG_WATERMARK, LONGEST_BACKLOG, MIB, Watermarks, WatermarksOf
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -51,7 +51,7 @@ class DiskSpace:
     def __init__(self, config: MetaConfig, runtime: Runtime, disk: IDisk, alarms: Alarms) -> None:
         self.node, self.tables, self.is_short, self.is_tight = config.node, 0, False, False
         self._disk, self._folder, self._alarms = disk, config.folder, alarms
-        self._marks: MarksOf = config.marks
+        self._marks: WatermarksOf = config.marks
         self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
         self._looking: Deferred[None] | None = None
         self._is_running = False
@@ -112,7 +112,9 @@ class DiskSpace:
             return
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
         part = self._marks(space.total, self.tables).member
-        is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
+        is_bare = (
+            space.writable + self._held < LOG_WATERMARK + LOG_SEGMENT
+        )  # a small disk, whose reserve lasts only seconds
         self.is_short = is_bare or self._raft.is_full or own < (part if self.is_short else part * 3 // 4)
         self.is_tight = self.is_short or own < part * 5 // 4
         if self.is_short:
@@ -132,7 +134,7 @@ class DiskSpace:
         self._resize_ballast(marks, space, before.writable if before else 0)
         return space, to_reserve(marks, space, self._raft.reserved, marks.log_reserve)
 
-    def _resize_ballast(self, marks: Marks, space: Space, before: int) -> None:
+    def _resize_ballast(self, marks: Watermarks, space: Space, before: int) -> None:
         held = ballast.held(self._disk, self._folder)
         length = 0 if self.is_exhausted else ballast.wanted(marks, held, space, before)
         if length != held and (length, held) != (self._asked, self._held):  # not again where nothing can be allocated
@@ -142,7 +144,7 @@ class DiskSpace:
         self._asked, self._held = length, held
 
 
-def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
+def to_reserve(marks: Watermarks, space: Space, reserved: int, wanted: int) -> int:
     """How much the log or the tables should reserve now; 0 to leave it as it is.
 
     They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least

@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import define, field
 
-from dfs.disk.marks import Fullness, Marks, MarksOf, marks_of
 from dfs.disk.probe import DiskState
+from dfs.disk.watermarks import Fullness, Watermarks, WatermarksOf, watermarks_of
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
@@ -91,7 +91,7 @@ class Roster:
     :ivar slow: the nodes that count as slow by these reports.
     """
 
-    def __init__(self, suspect_after: float, marks: MarksOf = marks_of) -> None:
+    def __init__(self, suspect_after: float, marks: WatermarksOf = watermarks_of) -> None:
         self._suspect_after, self._marks = suspect_after, marks
         self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
@@ -313,7 +313,7 @@ class Roster:
             return NodeState.SUSPECT if entry.disk_state is DiskState.FAILED else heard
         return NodeState(entry.record.standing)
 
-    def marks(self, entry: ChunkServerEntry) -> Marks:
+    def marks(self, entry: ChunkServerEntry) -> Watermarks:
         """The free-space thresholds of a node's disk."""
         return self._marks(entry.total, self.tables)
 

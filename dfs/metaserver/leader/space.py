@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from attrs import define, frozen
 
-from dfs.disk.marks import Marks
+from dfs.disk.watermarks import Watermarks
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.room import shortfall
@@ -36,7 +36,7 @@ class Need:
 
 class _Disk(NamedTuple):
     free: int
-    marks: Marks
+    marks: Watermarks
     trash: int
     used: int
 

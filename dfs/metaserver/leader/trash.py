@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.kv.engines import SEMIDBM
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash

@@ -33,7 +33,7 @@ _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
 @frozen
 class NodeView:
     """A node as the leader sees it now.  ``rack``: its place, see dfs.metaserver.placement.racks.
-    ``free``: the bytes that healing may still take there, and ``room`` those that uploads may (dfs.disk.marks).
+    ``free``: the bytes that healing may still take there, and ``room`` those that uploads may (dfs.disk.watermarks).
     ``streams``: transfers that run there or were promised lately.  ``weight``: see :func:`weigh`.
     ``settled``: it did not come back from the dead only a moment ago.
     ``clients``: transfers of clients there, ``client_rate`` their bytes/s.

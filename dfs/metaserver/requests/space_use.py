@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 from attrs import evolve, frozen
 
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins

@@ -12,7 +12,7 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 
 from dfs import __version__
-from dfs.disk.marks import MIB
+from dfs.disk.watermarks import MIB
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster.bad_paths import review_paths

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import DiskFull, Locked
-from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
+from dfs.disk.watermarks import LOG_SEGMENT, LOG_WATERMARK
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -339,7 +339,7 @@ class LifeTests(SynchronousTestCase):
     def fill(self, meta: Meta) -> None:
         """Another program takes the member's reserve too, and leaves room for what is at hand but for no new files."""
         self.take_reserve(meta)
-        meta.host.disk.fill(LOG_MARK + 2 * LOG_SEGMENT)
+        meta.host.disk.fill(LOG_WATERMARK + 2 * LOG_SEGMENT)
 
     def take_reserve(self, meta: Meta) -> None:
         """As if it had been used up."""
@@ -358,7 +358,7 @@ class LifeTests(SynchronousTestCase):
         leader = cluster.leader()
         disk = leader.host.disk
         self.take_reserve(leader)
-        disk.fill(LOG_MARK - 1)
+        disk.fill(LOG_WATERMARK - 1)
         cluster.store("a")
         other = cluster.leader(others=(leader,))
         self.assertLess(cluster.status(leader).applied, cluster.status(other).applied)

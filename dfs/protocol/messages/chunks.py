@@ -218,7 +218,7 @@ class HeartbeatAnswer:
     """``leads`` tells whether the answerer led in ``term`` when it answered: only then are results taken and jobs
     given.  ``register`` asks for a registration anew, ``inventory`` for a full inventory.  ``next_ms`` is when the next
     beat is due, 0: as the leader said last.  A follower's holds only for the next beat to itself.  ``tables`` is the
-    length of the metadata, for dfs.disk.marks."""
+    length of the metadata, for dfs.disk.watermarks."""
 
     leads: bool
     term: U64

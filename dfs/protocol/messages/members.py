@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo

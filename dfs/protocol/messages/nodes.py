@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState

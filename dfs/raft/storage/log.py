@@ -26,8 +26,8 @@ from collections.abc import Sequence
 
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
-from dfs.disk.marks import LOG_SEGMENT
 from dfs.disk.preallocation import preallocate, release
+from dfs.disk.watermarks import LOG_SEGMENT
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.messages import Entry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.disk.errors import DiskError
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.disk_view import paths, peek, peek_part
@@ -33,7 +33,7 @@ def full_disk(context: FaultContext, rot_map: RotMap) -> None:
     disk = node.host.disk
     sharing = [each for each in context.cluster.nodes.values() if each.host.disk.volume is disk.volume]
     context.excused |= dict.fromkeys(each.name for each in sharing)
-    marks = marks_of(disk.capacity)
+    marks = watermarks_of(disk.capacity)
     disk.fill(context.dice.pick([0, 1000, 100_000, marks.log + 1000, marks.uploads + CHUNK_SIZE + 100_000]))
     context.note("full disk", f"{node.name} {disk.free}")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.disk.failed_sync import STEM
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.simulation.checks.claims import ClaimCheck, Promise, Unit
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.disk_view import write_file
@@ -61,7 +61,7 @@ async def members_on_disks(env: Environment) -> None:
     check((said := await _tried(env, claims, Unit.MACHINES)) == (1, 1, 0), f"of machines Health says {said}")
     check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"of disks Health says {said}")
     for node in env.cluster.chunks.values():  # the copy must count the members' reserves once, or it has no room
-        node.host.disk.fill(marks_of(node.host.disk.capacity).uploads + (8 << 20))
+        node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads + (8 << 20))
     claim = await claims.check(Promise.WITHOUT_PAUSE, Unit.DISKS)
     check(claim is not None and claim.can_upload, f"with little room Health says {claim!r}")
 

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.client.errors import BadRequest, ClusterFull
-from dfs.disk.marks import Fullness, marks_of
+from dfs.disk.watermarks import Fullness, watermarks_of
 from dfs.metaserver.tables import schema
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import ChunkRef
@@ -96,7 +96,7 @@ async def with_little_room(env: Environment) -> None:
     copies is refused."""
     await env.put("d/many", 3 * CHUNK)
     for node in env.cluster.chunks.values():
-        node.host.disk.fill(marks_of(node.host.disk.capacity).uploads - CHUNK)
+        node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads - CHUNK)
     await env.sleep(1.0)
     for length in (100, CHUNK):
         full = await refused(env.client.files.upload(env.content(length), "d/more"), ClusterFull)

@@ -11,7 +11,7 @@ from attrs import evolve
 from twisted.internet.task import LoopingCall
 
 from dfs.client.errors import ClusterFull, DFSError, FileTooLarge, Unavailable
-from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
+from dfs.disk.watermarks import LOG_SEGMENT, MIB, watermarks_of
 from dfs.protocol.messages import RebalanceAction, Remedy
 from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_PROPERTIES, NodeState, Properties
 from dfs.simulation.checks.free_space import seconds_until_noticed
@@ -22,7 +22,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outc
 from dfs.simulation.world.disk import SimulatedDisk
 
 CAPACITY = 512 * MIB
-MARKS = marks_of(CAPACITY)
+MARKS = watermarks_of(CAPACITY)
 DAY = 86_400.0
 SHARED = ClusterSettings(
     shares_disks=True, chunk_size=MIB, segment_length=LOG_SEGMENT, keep_deleted=7 * DAY, quarantine=DAY,

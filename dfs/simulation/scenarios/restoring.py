@@ -12,7 +12,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileGone
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload_route import upload_any
-from dfs.disk.marks import Fullness
+from dfs.disk.watermarks import Fullness
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SkipIds

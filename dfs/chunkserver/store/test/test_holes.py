@@ -19,7 +19,7 @@ from dfs.chunkserver.test.fakes import ENDED, encrypted_disk, fake_runtime
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, ref, small
 from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor
 from dfs.disk.errors import DiskFull
-from dfs.disk.marks import Marks
+from dfs.disk.watermarks import Watermarks
 from dfs.protocol.errors import ReplicaNotFound
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -189,7 +189,7 @@ class EncryptedHoleTests(HoleTests):
 class NoHolesTests(HolesCase):
     """A quarter of the segment is removed, on a file system without holes."""
 
-    marks = Marks(
+    marks = Watermarks(
         warning=50 * RECORD, quarantine=40 * RECORD, trash=20 * RECORD, uploads=10 * RECORD, healing=0, member=0, log=0,
         step=RECORD,
     )  # fmt: skip

@@ -14,8 +14,8 @@ from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import Space
-from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.errors import BadRequest, DiskFailed, NoSpace, ReplicaCorrupt, StaleGeneration
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 
@@ -130,7 +130,7 @@ class WriteTests(StoreCase):
     def test_healing_goes_further_than_uploads(self) -> None:
         """Each stops at its own mark, and the marks rise with the tables (S21)."""
         total = 1 << 30
-        self.patch(RealDisk, "space", lambda disk, path: Space(total, marks_of(total).uploads))
+        self.patch(RealDisk, "space", lambda disk, path: Space(total, watermarks_of(total).uploads))
         self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1")
         blocks = blocks_of(CONTENT, size=PIECE)[:1]
         self.failureResultOf(self.store.begin(REF, len(CONTENT), None).append(blocks), NoSpace)

@@ -249,7 +249,7 @@ class CompactingTests(CompactingCase):
         self.assertEqual(self.compact(), 0)
         full = self.disk.used
         self.disk.capacity = full + 8 * PAGE
-        self.patch(self.store.disk.room, "_marks_of", keeping(32 * PAGE))
+        self.patch(self.store.disk.room, "_watermarks_of", keeping(32 * PAGE))
         while self.compact():
             pass
         self.assertLess(self.disk.used, full - 15 * PAGE)

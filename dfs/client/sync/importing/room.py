@@ -16,7 +16,7 @@ from dfs.client.health import Health, Problem, ProblemKind, Tone
 from dfs.client.health.layout import Disk
 from dfs.client.health.room import fitting
 from dfs.client.sync.importing.listing import BadAnswer
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.redundancy import MAX_DATA, Scheme
 from dfs.protocol.values import PIECE
 from dfs.runtime.local_cluster import BESIDE_MINIO
@@ -80,7 +80,7 @@ class Drives:
 
     def has(self, disk: Disk) -> bool:
         """Whether a disk of dfs is one of them.  Containers hide the paths, so equal space counts too."""
-        free, slack = disk.free + marks_of(disk.size).uploads, disk.size // SLACK_PART
+        free, slack = disk.free + watermarks_of(disk.size).uploads, disk.size // SLACK_PART
         is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
         return is_alike or os.path.basename(disk.path).startswith(BESIDE_MINIO)
 
@@ -117,7 +117,7 @@ class Space:
             alike = [left for size, left in drives.spaces if abs(size - disk.size) <= disk.size // SLACK_PART]
             if not (alike and drives.has(disk)):
                 return disk
-            return evolve(disk, free=min(disk.free, max(0, max(alike) - marks_of(disk.size).uploads)))
+            return evolve(disk, free=min(disk.free, max(0, max(alike) - watermarks_of(disk.size).uploads)))
 
         return evolve(self, disks=[measured(disk) for disk in self.disks])
 
@@ -127,7 +127,7 @@ class Space:
         def free(disk: Disk) -> int:
             of_others = max(0, disk.size - disk.free - disk.used)
             gain = min(drives.share(freed), of_others) if drives and drives.has(disk) else 0
-            return disk.free + gain - max(0, disk.size // KEPT_PART - marks_of(disk.size).uploads)
+            return disk.free + gain - max(0, disk.size // KEPT_PART - watermarks_of(disk.size).uploads)
 
         return self._fitting([free(disk) for disk in self.disks])
 
@@ -138,7 +138,7 @@ class Space:
 
     def keeps_trash(self, cost: int) -> bool:
         """Whether the trash would still have room after so much was stored."""
-        marks = [marks_of(disk.size) for disk in self.disks]
+        marks = [watermarks_of(disk.size) for disk in self.disks]
         free = [disk.free - (mark.quarantine - mark.uploads) for disk, mark in zip(self.disks, marks, strict=True)]
         return cost < self._fitting(free)
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.apply import commands
 from dfs.metaserver.background import space
 from dfs.metaserver.leader.space import Margins, ReturningSpace
@@ -15,7 +15,7 @@ from dfs.protocol.messages import DeleteFile
 from dfs.protocol.values import NodeState
 
 TOTAL = 1 << 40
-MARKS = marks_of(TOTAL)
+MARKS = watermarks_of(TOTAL)
 
 
 class RoomTests(SynchronousTestCase):
@@ -53,7 +53,7 @@ class RoomTests(SynchronousTestCase):
         """With two copies a small disk holds as much as a large one, and gets as much back."""
         disks = [SimpleNamespace(total=total, used=400 << 20, available=0) for total in (512 << 20, TOTAL)]
         disks[1].available = TOTAL // 2
-        roster = SimpleNamespace(entry=disks.__getitem__, marks=lambda entry: marks_of(entry.total))
+        roster = SimpleNamespace(entry=disks.__getitem__, marks=lambda entry: watermarks_of(entry.total))
         margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
         self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
         self.assertTrue(margins.could_help(200 << 20, 1 << 40, 2), "a sparse file hides what the disks get back")

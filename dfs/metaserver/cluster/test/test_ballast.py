@@ -5,12 +5,12 @@ import zlib
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
-from dfs.disk.marks import MIB, marks_of
+from dfs.disk.watermarks import MIB, watermarks_of
 from dfs.metaserver.cluster import ballast
 from dfs.simulation.world.disk import SimulatedDisk
 
 TOTAL = 512 * MIB
-MARKS = marks_of(TOTAL)
+MARKS = watermarks_of(TOTAL)
 WHOLE = MARKS.ballast
 
 

@@ -3,11 +3,11 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
-from dfs.disk.marks import LAST_PART, LOG_SEGMENT, MIB, marks_of
+from dfs.disk.watermarks import LAST_PART, LOG_SEGMENT, MIB, watermarks_of
 from dfs.metaserver.cluster.disk_space import MIN_SPARE, to_reserve
 
 TOTAL = 1 << 40
-MARKS = marks_of(TOTAL)
+MARKS = watermarks_of(TOTAL)
 
 
 def settled(free, reserved=0):

@@ -19,7 +19,7 @@ from dfs.cli.main import call
 from dfs.cli.parse import parse
 from dfs.client.health import Advice, problems
 from dfs.client.health.outages import problem_of
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver import server as meta_server
 from dfs.metaserver.config import MetaConfig
@@ -318,7 +318,7 @@ class DiskTests(AdviceCase):
     def test_full(self):
         """The files of another program are removed."""
         nas = self.machine(1)
-        nas.drives[ONE].files.fill(marks_of(CAPACITY).uploads - 1)
+        nas.drives[ONE].files.fill(watermarks_of(CAPACITY).uploads - 1)
         self.shown(Kind.FULL, "other programs")
         nas.drives[ONE].files.volume.foreign = 0
         self.assert_ends()

@@ -2,7 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from dfs.disk.marks import marks_of
+from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS, METADATA
@@ -143,7 +143,7 @@ class StoryTests(ServeCase):
         nas = self.machine(1)
         self.do(self.owner.store(nas, bytes(70_000)))
         self.do(self.owner.delete(nas, "files/01"))
-        marks = marks_of(CAPACITY)
+        marks = watermarks_of(CAPACITY)
         nas.drives[ONE].files.fill(max(marks.trash, marks.uploads + CHUNK_SIZE) - 1000)
         self.wait()
         self.finish()

@@ -5,17 +5,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.disk.marks import LOG_SEGMENT, MIB, Fullness, marks_of
+from dfs.disk.watermarks import LOG_SEGMENT, MIB, Fullness, watermarks_of
 
 TOTALS = st.integers(64 * MIB, 100 * 10**12)
 
 
-class MarksTests(SynchronousTestCase):
+class WatermarksTests(SynchronousTestCase):
     @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_order(self, total, tables):
         """On a disk of any size each mark comes before the next, and the member has room for its log."""
-        marks = marks_of(total, tables)
+        marks = watermarks_of(total, tables)
         falling = astuple(marks)[:7]
         self.assertEqual(list(falling), sorted(set(falling), reverse=True))
         self.assertGreater(marks.member, marks.log + 2 * LOG_SEGMENT)
@@ -26,36 +26,36 @@ class MarksTests(SynchronousTestCase):
     def test_tables(self, total, permille):
         """The member's part has room for the growth of the tables and for a second copy."""
         tables = total // 8 * permille // 1000
-        self.assertEqual(marks_of(total, tables).member - marks_of(total).member, 2 * tables)
+        self.assertEqual(watermarks_of(total, tables).member - watermarks_of(total).member, 2 * tables)
 
     @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_reserve(self, total, tables):
         """Its parts are as large as the member's part together, and the ballast alone lets the log go on."""
-        marks = marks_of(total, tables)
+        marks = watermarks_of(total, tables)
         self.assertEqual(marks.log_reserve + marks.tables_reserve + marks.ballast, marks.member)
         self.assertGreater(marks.ballast, marks.log)
 
     def test_documented(self):
         """The figures of the manual."""
-        small, large = marks_of(512 * MIB), marks_of(20 * 10**12)
+        small, large = watermarks_of(512 * MIB), watermarks_of(20 * 10**12)
         self.assertEqual([round(each / MIB) for each in astuple(small)[:6]], [131, 117, 106, 80, 56, 48])
         self.assertEqual([each // MIB for each in astuple(large)[3:6]], [792, 280, 216])
 
     def test_own_log(self):
         """A member whose log grows on a disk that healing has filled is no reason to move it."""
-        marks = marks_of(128 * MIB)
+        marks = watermarks_of(128 * MIB)
         self.assertIs(marks.fullness(marks.healing - 2 * LOG_SEGMENT), Fullness.NO_HEALING)
 
     def test_fullness(self):
         """A disk that stands exactly at a mark has not passed it."""
-        marks = marks_of(512 * MIB)
+        marks = watermarks_of(512 * MIB)
         free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member // 2, 0
         self.assertEqual([marks.fullness(each) for each in free], list(Fullness))
 
     def test_backlog(self):
         """The log for an absent member is bounded by 1 GiB and by the tables, and ends before the owner is warned."""
-        marks, large = marks_of(16 * 10**12), 100 << 30
+        marks, large = watermarks_of(16 * 10**12), 100 << 30
         self.assertEqual(marks.backlog(10**13, large), 1 << 30)
         self.assertEqual(marks.backlog(10**13, 50 * MIB), 50 * MIB)
         self.assertEqual([marks.backlog(marks.warning + more, large) for more in (2 * MIB, 0, -1)], [MIB, 0, 0])

@@ -1,7 +1,7 @@
 """The one plan for the space of a disk: what gives way, and in which order, while it fills (doc/adr/disk-space.md).
 
 Pure.  A mark is a number of free bytes.  Chunk servers, metadata members and the leader all take theirs from
-:func:`marks_of`, so a member that shares a disk with a chunk server always keeps its part.
+:func:`watermarks_of`, so a member that shares a disk with a chunk server always keeps its part.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ LOG_SEGMENT = 8 * MIB
 LONGEST_BACKLOG = 1024 * MIB
 """At most so much log is kept for a member that is away, or for the newest backup."""
 
-LOG_MARK = 8 * MIB
+LOG_WATERMARK = 8 * MIB
 """The tables cannot wait for space, and the log can.  So it leaves this much to the entries that it holds already."""
 
 LAST_PART = 4 * MIB
@@ -39,7 +39,7 @@ class Fullness(enum.IntEnum):
 
 
 @frozen
-class Marks:
+class Watermarks:
     """The marks of one disk, from the highest to the lowest.
 
     :ivar warning: the owner is warned.
@@ -93,20 +93,20 @@ class Marks:
         return max(free - self.log, free // 2)
 
 
-MarksOf = Callable[[int, int], Marks]
+WatermarksOf = Callable[[int, int], Watermarks]
 
 
 @lru_cache(256)
-def marks_of(total: int, tables: int = 0) -> Marks:
+def watermarks_of(total: int, tables: int = 0) -> Watermarks:
     """The marks of a file system of ``total`` bytes, in a cluster whose metadata tables take ``tables`` bytes.
 
     They are the same whether or not the disk has a member now, because it may get one at any time."""
     step = _between(4 * MIB, total // 64, 64 * MIB)
-    member = LOG_MARK + 2 * LOG_SEGMENT + 3 * step + min(2 * tables, total // 4)  # tables grow, and are rewritten
+    member = LOG_WATERMARK + 2 * LOG_SEGMENT + 3 * step + min(2 * tables, total // 4)  # tables grow, and are rewritten
     healing = member + step
     uploads = healing + _between(24 * MIB, total // 256, 512 * MIB)
     warning, quarantine, trash = (uploads + total // part for part in (10, 14, 20))
-    return Marks(warning, quarantine, trash, uploads, healing, member, LOG_MARK, step)
+    return Watermarks(warning, quarantine, trash, uploads, healing, member, LOG_WATERMARK, step)
 
 
 def _between(least: int, value: int, most: int) -> int:
