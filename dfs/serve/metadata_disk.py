@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import evolve
 
-from dfs.client.health.room import tables_length
+from dfs.client.health.capacity import tables_length
 from dfs.disk.watermarks import Fullness, watermarks_of
 from dfs.protocol.messages import Members
 from dfs.runtime.address import parse_address

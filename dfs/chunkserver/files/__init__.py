@@ -3,7 +3,7 @@
 - :mod:`~dfs.chunkserver.files.paths`: the names of all files;
 - :mod:`~dfs.chunkserver.files.identity`: whose folder it is, and its lock;
 - :mod:`~dfs.chunkserver.files.encryption`: the key of an encrypted folder;
-- :mod:`~dfs.chunkserver.files.room`: what writes may still take of the disk;
+- :mod:`~dfs.chunkserver.files.free_space`: what writes may still take of the disk;
 - a replica in a file of its own: :mod:`~dfs.chunkserver.files.writer`, :mod:`~dfs.chunkserver.files.reader`,
   :mod:`~dfs.chunkserver.files.footer`;
 - small replicas in segments: ``segment_format``, ``segment_writer``, ``segment_reader``, ``segment_scan``,

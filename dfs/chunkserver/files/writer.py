@@ -23,8 +23,8 @@ from attrs import frozen
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files import markers
+from dfs.chunkserver.files.free_space import FreeSpace
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
@@ -86,7 +86,7 @@ class ChunkWriter:
         expected: int | None,
         nonce: bytes,
         rules: WriteRules,
-        room: Room,
+        room: FreeSpace,
         description: Description | None = None,
         hashes: bool = True,
         is_spare: bool = False,
@@ -163,7 +163,7 @@ class ChunkWriter:
 
     def abort(self) -> None:
         """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
-        temporary file cannot be removed: :meth:`Room.measure` tries again."""
+        temporary file cannot be removed: :meth:`FreeSpace.measure` tries again."""
         self._room.writers.discard(self)
         if self._file is None:
             return

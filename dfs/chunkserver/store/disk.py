@@ -21,8 +21,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.chunkserver.errors import dfs_error
+from dfs.chunkserver.files.free_space import FreeSpace
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.room import Room
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
@@ -57,7 +57,7 @@ class StoreDisk:
         self.on_full: Callable[[], None] = lambda: None
         self.on_short: list[Callable[[], None]] = []
         self.reclaimable: Callable[[], int] = int
-        self.room = Room(files, layout.quarantine, marks)
+        self.room = FreeSpace(files, layout.quarantine, marks)
         self.is_space_known = True
         self._runtime = runtime
         self._calls: dict[object, float] = {}  # when each began that has not ended

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dfs.cli.commands.status import advice_lines, problem_lines
 from dfs.cli.output import printable
 from dfs.client.health import Health, Tone, Verdict
+from dfs.client.health.capacity import fitting
 from dfs.client.health.layout import Layout
-from dfs.client.health.room import fitting
 from dfs.client.health.words import count, joined, scheme_name, sentence_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker

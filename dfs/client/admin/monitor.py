@@ -17,9 +17,9 @@ from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
 from dfs.client.health import Health
 from dfs.client.health.assessment import assess
+from dfs.client.health.capacity import used_space
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import layout_of
-from dfs.client.health.room import used_space
 from dfs.protocol.messages import (
     Authority,
     Backups,

@@ -9,7 +9,7 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     assessment  the one function from the facts to the Health
     layout     the disks, members and machines, and what people call them
     survival   which losses the bytes and the names survive
-    room       how much more fits, whether uploads work, and when the disks will be full
+    capacity   how much more fits, whether uploads work, and when the disks will be full
     problems   what is wrong: one problem for one event
     advice     what to do: the one source of it
     commands   completes the `dfs serve` commands of advice for a machine

@@ -18,9 +18,9 @@ from attrs import evolve
 
 from dfs.client.health import commands
 from dfs.client.health.answer import Advice, Problem
+from dfs.client.health.capacity import fitting, tables_length
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
-from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages.nodes import RepairObstacle

@@ -6,11 +6,11 @@ from attrs import evolve
 
 from dfs.client.health import advice
 from dfs.client.health.answer import Health, Problem, Tone, Verdict
+from dfs.client.health.capacity import can_upload, free_space
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Layout
 from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
 from dfs.client.health.problems import problems
-from dfs.client.health.room import can_upload, room
 from dfs.client.health.survival import can_read, survival
 from dfs.client.health.verdict import STILL_STORED, further_advice, verdict
 from dfs.client.health.words import joined
@@ -20,7 +20,7 @@ from dfs.protocol.values import NodeState
 
 def assess(facts: Facts) -> Health:
     """How safe the files are."""
-    space, is_readable, survives = room(facts), can_read(facts), survival(facts)
+    space, is_readable, survives = free_space(facts), can_read(facts), survival(facts)
     is_counted = facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports
     health = Health(
         verdict=Verdict(Tone.WELL, ""),

@@ -14,10 +14,10 @@ from attrs import evolve
 
 from dfs.client.health import advice
 from dfs.client.health.answer import Problem, Room, Tone
+from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
-from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
 from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, too_few_answer, trash_warning
 from dfs.disk.probe import DiskState

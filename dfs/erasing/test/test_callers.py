@@ -22,7 +22,7 @@ OTHER_DELETIONS = {
     "chunkserver/files/markers.py": (1, "markers of changes that the saved index has"),
     "chunkserver/files/numbers.py": (1, "an unreadable counter, which is made anew"),
     "chunkserver/files/quarantine.py": (1, "a copy that could not be written; its source stays"),
-    "chunkserver/files/room.py": (1, "temporary files of aborted writes"),
+    "chunkserver/files/free_space.py": (1, "temporary files of aborted writes"),
     "chunkserver/files/saved_index.py": (3, "the saved index, which a start can make anew"),
     "chunkserver/files/segment_summary.py": (1, "a summary, which a scan can make anew"),
     "chunkserver/files/segment_writer.py": (4, "a summary, filler, and appends that were never acknowledged"),

@@ -9,8 +9,8 @@ from attrs import define, frozen
 
 from dfs.disk.watermarks import Watermarks
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.placement.capacity import shortfall
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.room import shortfall
 from dfs.metaserver.tables.records import Head
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState

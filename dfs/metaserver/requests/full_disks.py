@@ -14,8 +14,8 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import Margins, Need
+from dfs.metaserver.placement.capacity import most_that_fits
 from dfs.metaserver.placement.policy import size_for
-from dfs.metaserver.placement.room import most_that_fits
 from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m

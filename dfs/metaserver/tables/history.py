@@ -16,7 +16,7 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import clock, queries, schema
 from dfs.metaserver.tables.clock import wall_time
-from dfs.metaserver.tables.paging import NO_LIMIT, PAGE_BYTES, PageRoom, TimeLimit
+from dfs.metaserver.tables.paging import NO_LIMIT, PAGE_BYTES, PageBudget, TimeLimit
 from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, ROW_BYTES, describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FileRecord, FolderRecord, Head, VersionRecord
@@ -186,7 +186,7 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
     _check_exact(store, when)
     files: list[m.FileInfo] = []
     folders: list[str] = []
-    names, room = Names(store, schema.FORMER, prefix), PageRoom(request.limit, time)
+    names, room = Names(store, schema.FORMER, prefix), PageBudget(request.limit, time)
     for looked in range(MAX_NAMES):
         if (name := names.after(token)) is None:
             return m.FilePage(tuple(files), b"", tuple(folders))
@@ -264,7 +264,7 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
     queries.check_limit(request.limit)
     versions: list[m.Version] = []
     folders: list[str] = []
-    last, room = (request.after, request.after_id), PageRoom(request.limit, time)
+    last, room = (request.after, request.after_id), PageBudget(request.limit, time)
     for entry, order in _entries(store, request):
         if room.is_full:
             return m.VersionPage(tuple(versions), tuple(folders), True, *last)

@@ -27,7 +27,7 @@ class TimeLimit:
 NO_LIMIT = TimeLimit(float("inf"), float)
 
 
-class PageRoom:
+class PageBudget:
     """What is left of a page that begins now.  The caller counts each entry, with its bytes."""
 
     def __init__(self, limit: int, time: TimeLimit) -> None:

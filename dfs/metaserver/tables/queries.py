@@ -13,7 +13,7 @@ from attrs import frozen
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.name_row import copied_file
-from dfs.metaserver.tables.paging import NO_LIMIT, PageRoom, TimeLimit
+from dfs.metaserver.tables.paging import NO_LIMIT, PageBudget, TimeLimit
 from dfs.metaserver.tables.paging import PAGE_BYTES as PAGE_BYTES
 from dfs.metaserver.tables.records import (
     UNENDING_MS,
@@ -227,7 +227,7 @@ def list_files(
     A folder costs one scan at most, however many names lie below it.
     """
     check_limit(limit)
-    begin, mark, room = schema.NAMES.prefix(prefix), delimiter.encode(), PageRoom(limit, time)
+    begin, mark, room = schema.NAMES.prefix(prefix), delimiter.encode(), PageBudget(limit, time)
     end, ahead = prefix_end(begin), LEVEL_SCAN if mark else SCAN
     files: list[FileInfo] = []
     folders: list[str] = []

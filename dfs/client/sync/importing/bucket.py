@@ -16,12 +16,12 @@ from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.exposure import Exposure
 from dfs.client.sync.importing import settings
 from dfs.client.sync.importing.eraser import Eraser
+from dfs.client.sync.importing.free_space import Reclaimable
 from dfs.client.sync.importing.move import BucketMove
 from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
 from dfs.client.sync.importing.plan import Planner
 from dfs.client.sync.importing.proxies import NAME_THE_PROXY, asks_for_address
 from dfs.client.sync.importing.record import ImportRecord
-from dfs.client.sync.importing.room import Reclaimable
 from dfs.client.sync.importing.settings import Setting
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Totals, VersionImport

@@ -32,10 +32,10 @@ from dfs.client.errors import ClusterFull, DFSError, FileExists, FileNotFound, U
 from dfs.client.health.words import count
 from dfs.client.sync.bucket import Refused, Replaced
 from dfs.client.sync.importing.eraser import Eraser
+from dfs.client.sync.importing.free_space import TOO_FULL, Space, obstacle
 from dfs.client.sync.importing.in_flight import METRICS_CACHE_SECONDS, uploads_in_flight
 from dfs.client.sync.importing.listing import SourceVersion
 from dfs.client.sync.importing.options import ImportObserver
-from dfs.client.sync.importing.room import TOO_FULL, Space, obstacle
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.importing.versions import Copy, Name, VersionImport
 from dfs.client.sync.s3 import FromBucket

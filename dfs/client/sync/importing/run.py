@@ -14,8 +14,8 @@ from dfs.client.health import Health
 from dfs.client.health.words import count, listed, rounded, sentence_of
 from dfs.client.progress import Meter
 from dfs.client.results import ImportResult, Mismatch
+from dfs.client.sync.importing.free_space import TOO_FULL, Drives, Reclaimable, Space, obstacle
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
-from dfs.client.sync.importing.room import TOO_FULL, Drives, Reclaimable, Space, obstacle
 from dfs.client.sync.importing.transient import check_lasting
 from dfs.client.sync.importing.users import MAX_ARCHIVE, import_users
 from dfs.client.sync.sides import open_service

@@ -30,10 +30,10 @@ from dfs.client.results import Mismatch
 from dfs.client.s3_metadata import properties_of, tags_of, with_tags
 from dfs.client.sync import objects
 from dfs.client.sync.bucket import Download, Replaced
+from dfs.client.sync.importing.free_space import Reclaimable, cost_of
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
 from dfs.client.sync.importing.options import FORCE, ImportObserver
 from dfs.client.sync.importing.plan import Plan, Planner, in_force
-from dfs.client.sync.importing.room import Reclaimable, cost_of
 from dfs.client.sync.importing.source import SourceBucket
 from dfs.client.sync.route import PIECE, SMALL
 from dfs.client.sync.s3 import Arrival, FromBucket

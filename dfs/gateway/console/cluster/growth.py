@@ -10,8 +10,8 @@ from attrs import asdict
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
 from dfs.client.health import Room
 from dfs.client.health.advice import ADD_DISK
+from dfs.client.health.capacity import MIN_HOURS, RATE_HOURS, used_space
 from dfs.client.health.layout import Layout, Starter
-from dfs.client.health.room import MIN_HOURS, RATE_HOURS, used_space
 from dfs.client.health.words import DAY, HOUR, MINUTE, rounded, sentence_of
 from dfs.gateway.console.call import Call, Document
 from dfs.gateway.http import HttpError

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Room
 from dfs.client.health.assessment import assess
-from dfs.client.health.room import growth_rate
+from dfs.client.health.capacity import growth_rate
 from dfs.client.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.gateway.console.cluster import picture
 from dfs.gateway.console.cluster.growth import disk_steps, forecast

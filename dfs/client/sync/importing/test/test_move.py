@@ -11,8 +11,8 @@ from dfs.client.errors import ClusterFull, PermissionDenied, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.calls import ImportRecorder
 from dfs.client.sync.importing import move, run, versions
+from dfs.client.sync.importing.free_space import Space
 from dfs.client.sync.importing.options import ImportOptions
-from dfs.client.sync.importing.room import Space
 from dfs.client.sync.importing.test.minio import FakeMinio
 from dfs.client.sync.importing.transient import note_transient
 from dfs.gateway.test.simulated import GatewayCase

@@ -22,8 +22,9 @@ def tables_length(files: int, pieces: int) -> int:
     return 700 * files + 300 * pieces
 
 
-def room(facts: Facts) -> Room:
-    """No room is told while new files are less safe than they should be: fewer copies would make it look larger."""
+def free_space(facts: Facts) -> Room:
+    """No free_space is told while new files are less safe than they should be: fewer copies would make it look
+    larger."""
     layout = facts.layout
     working = [disk for disk in layout.disks if disk.is_working]
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)

@@ -23,7 +23,7 @@ class Writer(Protocol):
         """Bytes that its file will still take."""
 
 
-class Room:
+class FreeSpace:
     """:param folder: one within the data folder.  Without its disk, the mount point would be another disk's.
 
     :ivar tables: the length of the cluster's metadata tables, as the leader last told it.

@@ -13,8 +13,8 @@ from attrs import define, evolve, frozen
 
 from dfs.client.errors import ClusterFull
 from dfs.client.health import Health, Problem, ProblemKind, Tone
+from dfs.client.health.capacity import fitting
 from dfs.client.health.layout import Disk
-from dfs.client.health.room import fitting
 from dfs.client.sync.importing.listing import BadAnswer
 from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.redundancy import MAX_DATA, Scheme

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.placement.room import most_that_fits, shortfall
+from dfs.metaserver.placement.capacity import most_that_fits, shortfall
 from dfs.protocol.redundancy import Scheme
 
 GB = 10**9
