@@ -22,7 +22,7 @@ LINEAGE_LEVEL = 7
 MAX_RUNS = 512
 """The tables keep so many.  A state that is older than all of them counts as forked."""
 
-WITNESS_RUNS, POSITION_RUNS = 64, 8
+EVIDENCE_RUNS, POSITION_RUNS = 64, 8
 """How many a member's file keeps, and how many a position."""
 
 
@@ -93,7 +93,7 @@ class Lineage:
         """The wall time of its last change in ms, or 0 if that is not known."""
         return _wall_ms(run, self.changed_ms) if (run := self.changed_run) else 0
 
-    def tail(self, count: int = WITNESS_RUNS) -> Lineage:
+    def tail(self, count: int = EVIDENCE_RUNS) -> Lineage:
         return evolve(self, runs=self.runs[-count:])
 
     def position(self) -> Lineage:

@@ -8,7 +8,7 @@
     DATA/index                                       a recent list of the replicas (dfs.chunkserver.files.saved_index)
     DATA/changed/                                    what has changed since then (dfs.chunkserver.files.markers)
     DATA/founding, founding.copy                     which cluster of the key it belongs to
-    DATA/position                                    how far the metadata had come (dfs.chunkserver.store.witness)
+    DATA/position                                    how far the metadata had come (dfs.chunkserver.store.fork_evidence)
     DATA/scrub                                       how far the scrub has come
     DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)
     DATA/sync-failed.<boot>                          left by a failed sync; a start refuses until the next reboot

@@ -11,7 +11,7 @@
       saved         when the index is saved for the next start, and which changes need a marker
       hashes        the SHA-256 of listed replicas, which the index does not keep
       ended         files that were lately ordered deleted, whose late puts are discarded
-      witness       how far each branch of the metadata had come; the facts for each ordered erasure
+      fork_evidence  how far each branch of the metadata had come; the facts for each ordered erasure
       locks         one for each chunk that is worked on
       disk          calls on threads, failure of the disk, free space
     founding      which cluster the folder belongs to

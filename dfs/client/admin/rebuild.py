@@ -62,7 +62,7 @@ from dfs.protocol.messages import (
     RecoverRecipe,
     Status,
 )
-from dfs.protocol.messages.forks import MAX_FORKS, with_witness
+from dfs.protocol.messages.forks import MAX_FORKS, with_evidence
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
 from dfs.runtime.concurrency import gather, pause
@@ -234,7 +234,7 @@ class Rebuild:
         forks = [*given_up, *(fork for fork in served.open_forks if known_below is None or not fork.has_member)]
         for server in self._lists.servers:  # it may not have registered yet
             witness = Fork(server.position or Lineage(), server.name)
-            is_new = with_witness(served.forks, lineage, witness) != served.forks
+            is_new = with_evidence(served.forks, lineage, witness) != served.forks
             if is_new and not any(evolve(fork, is_given_up=True).settles(witness) for fork in forks):
                 forks.append(witness)
         if known_below is None and not forks and await self._has_unknown_replicas(metadata):

@@ -58,7 +58,7 @@ async def round(leader: Leader) -> bool:
     services = leader.services
     await begin_run(leader)
     for name, theirs in list(services.descent.parted.items()):
-        await leader.note_witness(Fork(theirs, name, has_member=True))
+        await leader.note_evidence(Fork(theirs, name, has_member=True))
         if name not in services.members:
             services.descent.parted.pop(name, None)
     if leader.active:

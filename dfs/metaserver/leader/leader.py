@@ -55,7 +55,7 @@ from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
-from dfs.protocol.messages.forks import with_witness
+from dfs.protocol.messages.forks import with_evidence
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
@@ -178,12 +178,12 @@ class Leader:
         """Whether a fork is open.  A job need not ask: Database.propose and Jobs.due hold back what would erase."""
         return self.services.database.is_forked
 
-    async def note_witness(self, witness: Fork) -> None:
+    async def note_evidence(self, witness: Fork) -> None:
         """Open a fork if it has changes that the tables lack.  Raises DFSError."""
         machine, witness = self.services.machine, evolve(witness, lineage=witness.lineage.tail())
         if not self.feature_level.has(TALLY_LEVEL):
             witness = witness.without_tallies()
-        if with_witness(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
+        if with_evidence(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
             await self.services.database.propose(ReportWitness(witness), Changed)
             self.check()
             self.wake("forks")

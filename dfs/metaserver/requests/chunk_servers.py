@@ -81,7 +81,7 @@ class ChunkServerRequests:
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         check_admitted(services, request)
         if request.position is not None:  # before it gets any order
-            await leader.note_witness(Fork(request.position, request.name))
+            await leader.note_evidence(Fork(request.position, request.name))
         is_first = services.config.fast_shards and not services.roster.numbers()
         if is_first and await services.database.look(_is_unused):
             await leader.feature_level.pin(FAST_SHARDS)

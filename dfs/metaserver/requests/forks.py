@@ -53,7 +53,7 @@ class ForkRequests:
         )
 
     async def witness(self, request: m.ReportWitness) -> m.Done:
-        await self._leading().note_witness(request.witness)
+        await self._leading().note_evidence(request.witness)
         return m.Done()
 
     async def end(self, request: m.EndForks) -> m.Done:

@@ -66,7 +66,7 @@ Forks = Annotated[tuple[Fork, ...], AtMost(MAX_FORKS)]
 Epochs = Annotated[tuple[U64, ...], AtMost(MAX_FORKS)]
 
 
-def with_witness(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tuple[Fork, ...]:
+def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tuple[Fork, ...]:
     """The forks once this witness is known.  Each side has one open fork at most."""
     if contains(served, witness.lineage) or any(fork.settles(witness) for fork in forks):
         return forks

@@ -16,7 +16,7 @@ from dfs.protocol.lineage import (
     without_runs,
 )
 from dfs.protocol.messages import Fork
-from dfs.protocol.messages.forks import MAX_FORKS, with_witness
+from dfs.protocol.messages.forks import MAX_FORKS, with_evidence
 from dfs.raft.storage.mirrored_record import MAX_PAYLOAD
 
 FOUNDED = Lineage((Run(0), Run(1, 5, 4)), 5, 4)
@@ -106,7 +106,7 @@ class ForkTests(SynchronousTestCase):
 
     def noted(self, *witnesses, forks=()):
         for witness in witnesses:
-            forks = with_witness(forks, self.served, witness)
+            forks = with_evidence(forks, self.served, witness)
         return forks
 
     def test_one_for_each_side(self):

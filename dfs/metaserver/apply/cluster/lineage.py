@@ -13,7 +13,7 @@ from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
-from dfs.protocol.messages.forks import MAX_FORKS, with_room_for, with_witness
+from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_room_for
 from dfs.protocol.tally import Tallies
 from dfs.raft.survivor import epoch_of
 
@@ -72,10 +72,10 @@ def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
     return not any(each.after < file_id <= each.upto for each in record.skips)
 
 
-def note_witness(state: Transaction, command: ReportWitness) -> Changed:
+def note_evidence(state: Transaction, command: ReportWitness) -> Changed:
     record = read(state)
     witness = evolve(command.witness, lineage=command.witness.lineage.tail(), is_given_up=False)
-    forks = with_witness(record.forks, lineage_of(state.head, record.runs), witness)
+    forks = with_evidence(record.forks, lineage_of(state.head, record.runs), witness)
     state.put(schema.LINEAGE, evolve(record, forks=forks))
     return Changed(int(forks != record.forks))
 

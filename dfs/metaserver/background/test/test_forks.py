@@ -10,7 +10,7 @@ from dfs.metaserver.background.forks import sentence
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.lineage import LINEAGE_CODEC, WITNESS_RUNS, Lineage, Run, without_runs
+from dfs.protocol.lineage import EVIDENCE_RUNS, LINEAGE_CODEC, Lineage, Run, without_runs
 from dfs.protocol.messages import Fork
 from dfs.protocol.messages.table import request_for_level
 from dfs.protocol.tally import MAX_TALLIES, Tally
@@ -83,7 +83,7 @@ class DifferenceTests(SynchronousTestCase):
 
     def test_bytes(self):
         """Tallies follow the bytes of level 7, fit a member's file, and are kept from older servers."""
-        older = Lineage((Run(1),) * WITNESS_RUNS)
+        older = Lineage((Run(1),) * EVIDENCE_RUNS)
         tally = Tally(1, 2, (3, 4, 5, 6, 7, 8))
         added = LINEAGE_CODEC.encode(evolve(older, tallies=(tally,))).removeprefix(LINEAGE_CODEC.encode(older))
         self.assertEqual(added.hex(), f"0001{1:016x}{2:016x}0006" + "".join(f"{n:08x}" for n in range(3, 9)))

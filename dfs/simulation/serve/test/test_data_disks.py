@@ -31,7 +31,7 @@ class DataDiskCase(ForkCase):
         return self.ask(work)
 
 
-class WitnessTests(DataDiskCase):
+class ForkEvidenceTests(DataDiskCase):
     def test_all_members_are_put_back(self):
         """Only the data disks know better.  Their files are kept, and the advised command brings them back (S85)."""
         nas, members, _ = self.five_disks()

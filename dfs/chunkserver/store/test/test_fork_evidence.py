@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.store.witness import COMMIT_SECONDS, SAVE_INTERVAL, read_positions
+from dfs.chunkserver.store.fork_evidence import COMMIT_SECONDS, SAVE_INTERVAL, read_positions
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.disk import small_files
 from dfs.protocol.lineage import Lineage, Run
@@ -22,7 +22,7 @@ GOLDEN_TWO = (
 )
 
 
-class WitnessTests(StoreCase):
+class ForkEvidenceTests(StoreCase):
     def setUp(self) -> None:
         super().setUp()
         self.witness = self.store.witness

@@ -96,7 +96,7 @@ def _are_in_same_runs(one: Positions, other: Positions) -> bool:
     return one == other or [each.runs[-1:] for each in one] == [each.runs[-1:] for each in other]
 
 
-class Witness:
+class ForkEvidence:
     """Keeps the folder's positions, and states the facts for each erasure that a leader has ordered.  Until
     :meth:`open` it neither reads nor writes the file.
 
