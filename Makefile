@@ -15,7 +15,7 @@ MINUTES ?= 10
 # Groups, or parts of the names of tests.
 ONLY =
 
-.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos kubernetes lab soak planted bench-check clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional front-ends doors test-long chaos kubernetes lab soak planted bench-check clean
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
@@ -24,10 +24,10 @@ help:
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
 	@echo '                      groups: lint documents units simulated functional browser lab mount planted counts seeds'
 	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
-	@echo 'make lint             ruff, mypy and the arrows between packages'
+	@echo 'make lint             ruff, mypy and the layers of imports'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
 	@echo 'make functional N=10  all tests of dfs/test/functional, N times, up to the first failure'
-	@echo 'make doors            the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
+	@echo 'make front-ends       the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
@@ -71,7 +71,9 @@ docs: setup
 functional: setup-extras
 	@$(RUN) tools/check.py functional --times $(N)
 
-doors: setup-extras
+doors: front-ends
+
+front-ends: setup-extras
 	@$(RUN) tools/check.py browser mount test_s3_clients
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 	$(if $(FSX),@$(RUN) -m bench.mount.suites --fsx $(FSX))

@@ -1,10 +1,9 @@
 """Prove that the tests see: plant each bug of planted/ in a copy of the tree, and see its test go red.
 
-Patches lie in planted/ROOM/, by the package of dfs/ that they break.  Each opens with `# guard:` (what it breaks) and
-`# red:` (the dotted name of the test that must fail).  That test must pass in the tree as it is, and must itself run
-and fail in the patched copy: an import that fails, a hang, a test that is not found or a patch that no longer applies
-proves nothing and fails here.
-The copy holds the working tree's files as git sees them.
+Patches lie in planted/PACKAGE/, by the package of dfs/ that they break.  Each opens with `# guard:` (what it breaks)
+and `# red:` (the dotted name of the test that must fail).  That test must pass in the tree as it is, and must itself
+run and fail in the patched copy: an import that fails, a hang, a test that is not found or a patch that no longer
+applies proves nothing and fails here.  The copy holds the working tree's files as git sees them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The chunk server: keeps replicas of chunks on one disk, sends them, copies them, reports them.
 
-Each room knows those below it::
+Each layer imports only those below it::
 
     tap          ``twistd dfs-chunk``: options, and the checks before the start
     server       opens the folder, listens, reports; drains and stops

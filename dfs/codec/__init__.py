@@ -8,5 +8,5 @@
     declare   the same layout for construct, slow and plain: what the tests compare Codec with
     erasure   Reed-Solomon coding of a chunk into shards
 
-This room knows no class of dfs.
+This package knows no class of dfs.
 """

@@ -1,4 +1,4 @@
-"""The one door to the operating system's files.
+"""The one interface to the operating system's files.
 
 - :mod:`dfs.disk.interfaces`: what a disk promises (and what it does not);
 - :mod:`dfs.disk.errors`: the only exceptions that come out of it;

@@ -1,4 +1,4 @@
-"""The one door to the operating system's files.
+"""The one interface to the operating system's files.
 
 All calls block: they run on a thread of :class:`dfs.runtime.interfaces.IThreads`,
 never on the reactor thread.  Paths are absolute ``str``.  Offsets and lengths
